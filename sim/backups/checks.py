@@ -1,6 +1,6 @@
 """Restores and undos from the directories of a history, compared with the model.
 
-* A result is a state that some cluster had: revision, keys and, for members, users.
+* A result is a state that some cluster had: revision, keys and users.
 * Without --timeline, one history accounts for everything in the directory.
 * A time is right by the final clock of some writer, and by the true time if a writer had that time.
 * The backup of each running writer is restorable, and an undisturbed history is never rejected.
@@ -111,10 +111,9 @@ class _Checker:
 
     def _problem(self, target: Target, state: replay.State, must: Cluster | None) -> str:
         keys = {kv_key(kv): kv for kv in state.keys(b"", b"")}
-        users, has_users = (
-            dict(state.rows(b"authUsers")),
-            state.has_exact_users and not self._history.is_agent,
-        )
+        users, has_users = dict(state.rows(b"authUsers")), state.nearest_exact is None
+        if not has_users and target == Target() and not self._history.disturbances:
+            return "but without its users"
         matches = [
             (cluster, one)
             for cluster in self._history.clusters

@@ -29,7 +29,7 @@ from petcd.storage.backup.names import parse_name
 from petcd.storage.journal import Journal
 from petcd.storage.snapshots.file import write_snapshot
 from petcd.tools.backup_agent import loop
-from petcd.tools.backup_agent.source import Source
+from petcd.tools.backup_agent.source import AuthState, Source, auth_version
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event, EventType, KeyValue
 from petcd.wire.maintenance import StatusResponse
@@ -231,6 +231,11 @@ class _Api:
 
     def header(self) -> ResponseHeader:
         return ResponseHeader(cluster_id=self._cluster.id, revision=self._cluster.last.revision)
+
+    def auth_state(self) -> AuthState:
+        last = self._cluster.last
+        revision = int.from_bytes(last.buckets[b"auth"].get(b"authRevision", b""))
+        return AuthState(auth_version(revision, is_enabled=False), last.revision)
 
     def status(self) -> StatusResponse:
         return StatusResponse(raftIndex=self.raft_index())

@@ -226,6 +226,47 @@ def test_a_wrong_delete_is_undone_with_tls_authentication_and_encryption(
     assert not any(b"classified" in file.read_bytes() for file in files)
 
 
+def users_in(directory: Path, target: Target) -> tuple[bool, list[bytes]] | None:
+    """Return whether a restore has authentication, and its users, unless those are unknown."""
+    with open_state(str(directory), target, None) as state:
+        is_enabled = dict(state.rows(b"auth")).get(b"authEnabled") == b"\1"
+        names = [name for name, _ in state.rows(b"authUsers")]
+        return None if state.nearest_exact else (is_enabled, names)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_users_and_keys_are_restored_from_one_moment(kind: str, tmp_path: Path) -> None:
+    directory, server = tmp_path / "backup", Server(kind, "--bcrypt-cost=4")
+    flags = ("--endpoints", endpoint_of(server), "--user=root:secret")
+    with serving(server) as plain:
+        plain.users.add("root", "secret")
+        plain.roles.add("root")
+        plain.users.grant("root", "root")
+        root = petcd.Client(plain.endpoints, user="root", password="secret", timeout=TIMEOUT_S)
+        with root, backing_up(directory, *flags) as backup:
+            backup.wait_for_revision(before := plain.put("public", "").revision)
+            plain.users.enable()
+            backup.wait_for_revision(root.put("secret", "1").revision)
+            backup.wait_until(lambda: users_in(directory, Target()) == (True, [b"root"]))
+            root.users.add("ann", "secret")  # No revision follows this change.
+            backup.wait_until(lambda: users_in(directory, Target()) == (True, [b"ann", b"root"]))
+            backup.kill()
+            root.users.delete("ann")
+            unknown, last = (root.put("secret", value).revision for value in "23")
+            backup.start()
+            backup.wait_for_revision(last)
+            root.users.set_password("root", "secret")
+            root.users.add("bob", "secret")
+            root.put("secret", "4")
+            backup.stop()
+            assert len(backup.logged("saved a snapshot")) == 1
+    assert users_in(directory, Target(revision=before - 1)) == (False, [b"root"])
+    assert users_in(directory, Target(revision=unknown)) is None
+    assert petcd_command("backup", "verify", directory).code == 0
+    assert users_in(directory, Target()) == (True, [b"bob", b"root"])
+    assert stored(directory, last + 1)[1][4] == b"4"
+
+
 def test_changes_that_are_read_late_are_not_dated_earlier_or_exactly(tmp_path: Path) -> None:
     server = Server("petcd")
     endpoints = ("--endpoints", endpoint_of(server))

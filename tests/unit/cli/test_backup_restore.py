@@ -11,11 +11,16 @@ import pytest
 from petcd.cli import petcd_runner
 from petcd.cli.backup.times import parse_time
 from petcd.cli.framework.commands import UsageError
+from petcd.core.mvcc.revision import row_key
 from petcd.server.start.offline_checks import hash_file, verify
 from petcd.storage.backup.encryption import load_keys
+from petcd.storage.backup.names import WATCH_WRITER
+from petcd.storage.backup.records import Change, Mark, Position
 from petcd.storage.backup.replay import State
+from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.snapshots.file import check_digest
 from petcd.storage.wal.log import Wal
+from petcd.wire.fast.hot import encode_kv
 from petcd.wire.internal import Metadata
 from tests.support.tools.backup_histories import Backup, random_history
 from tests.support.tools.commands import Ran, run
@@ -161,6 +166,30 @@ def test_unknown_users_need_a_flag_unless_another_writer_has_them(files: list[Pa
     assert backup(*words, "1", "--allow-stale-users").code == 0
     exact.segments(60, 80)
     assert backup(*words, "2").code == 0
+
+
+@pytest.mark.parametrize("name", ["a", WATCH_WRITER], ids=["gap", "backup run of 0.7.0"])
+def test_keys_from_after_auth_enable_are_not_restored_without_it(
+    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    writer = TimelineWriter(str(tmp_path), timeline="1", writer=name)
+    auth = 0 if name == WATCH_WRITER else 1 << 32  # `auth enable` changes neither half.
+    snapshot = writer.snapshot()
+    snapshot.mark(Mark(1, 1, 1000, auth=auth))
+    snapshot.finish()
+    segment = writer.segment(Position(1, 1), fills_gap=name != WATCH_WRITER)
+    segment.add_rows((row_key(n, 0), encode_kv(b"k", 2, n, n - 1, b"", 0)) for n in (2, 3))
+    if name != WATCH_WRITER:
+        segment.add_changes([Change(3, b"auth", b"authEnabled", b"\1")])
+    segment.mark(Mark(3, 3, 2000, auth=auth))
+    segment.finish()
+    ran = backup("restore", ".", "--to-revision=2", "--snapshot=a.db")
+    nearest = 1 if name == WATCH_WRITER else 3
+    assert ran.code == 1 and f"--to-index {nearest} " in ran.err
+    assert backup("restore", ".", f"--to-index={nearest}", "--snapshot=a.db").code == 0
+    assert backup("restore", ".", "--snapshot=b.db").code == (name == WATCH_WRITER)
+    assert backup("restore", ".", "--snapshot=c.db", "--allow-stale-users").code == 0
 
 
 def test_a_snapshot_file_has_the_recorded_hash_and_is_never_overwritten(files: list[Path]) -> None:

@@ -111,9 +111,9 @@ def test_a_revision_that_a_compaction_has_emptied_is_not_skipped_silently(tmp_pa
     source.granted_ttl = None
     writer = TimelineWriter(str(tmp_path), timeline="test", writer="run")
     start = {"history": History(revision=5), "start": Mark(5, 5, 1), "finished": print}
-    recorder = Recorder(source, RevisionClock(), writer, space=None, **start)
+    recorder = Recorder(source, RevisionClock(), writer, space=None, raft_index=int, **start)
     with pytest.raises(Compacted):
-        recorder.append(RevisionAssembler(after=5).add(response(7)), raft_index=1)
+        recorder.append(RevisionAssembler(after=5).add(response(7)), has_exact_users=True)
     assert recorder.history.revision == 5 and recorder.segments.wait_s() is None
 
 

@@ -206,12 +206,13 @@ def _installed_target(flags: FlagSet, member: InstalledMember) -> Iterator[Direc
 
 
 def _check_users(flags: FlagSet, state: State) -> None:
-    if not state.has_exact_users and not flags.boolean("allow-stale-users"):
+    if (nearest := state.nearest_exact) and not flags.boolean("allow-stale-users"):
         raise CommandError(
             ERROR,
-            f"the users and roles of revision {state.revision} are unknown, because they changed "
-            f"while the backup was interrupted; restore the next exact state with --to-index "
-            f"{state.index}, or accept the earlier users and roles with --allow-stale-users",
+            f"the backup lacks the users and roles of revision {state.revision}, and its earlier "
+            f"ones may protect the keys less; restore revision {nearest.revision} with its own "
+            f"users by passing --to-index {nearest.index} instead, or accept the earlier users, "
+            "roles and authentication setting with --allow-stale-users",
         )
 
 

@@ -8,7 +8,8 @@ therefore restores to the same state even if a later release applies entries dif
     catalog, retention                      a backup directory, from its file names
     ancestry, samples, key_checks           which files form one history, and can be decrypted
     clock, moments                          which state a time means
-    planning, replay, verification          the state at a revision or time
+    planning, replay, exact_users,          the state at a revision or time
+    verification
     directory, timeline_names, rotation,    what a member and `petcd backup run` need to write
     housekeeping, hook                      a backup continuously
     space, shortage, ages                   how a writer continues on a full disk

@@ -36,7 +36,7 @@ class Mark(NamedTuple):
 
     Times are milliseconds since the Unix epoch. The changes since the previous mark happened
     between `earliest_ms` and `time_ms`. An `earliest_ms` of 0 means shortly before `time_ms`.
-    `auth` is the auth revision times 2**32 plus a checksum of the users and roles, or 0 if unknown.
+    `auth` identifies the users and roles, or is 0 if they are unknown. Its high half only grows.
     """
 
     index: int  # type: ignore[assignment]

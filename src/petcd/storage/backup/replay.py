@@ -32,6 +32,7 @@ from petcd.storage.backup.errors import (
     NotRestorable,
     WrongKey,
 )
+from petcd.storage.backup.exact_users import ExactUsers
 from petcd.storage.backup.framing import is_encrypted
 from petcd.storage.backup.key_checks import name_unreadable
 from petcd.storage.backup.links import missing_at_gaps
@@ -50,6 +51,7 @@ from petcd.storage.backup.records import (
     End,
     Mark,
     Origin,
+    Position,
     Record,
     Rows,
     Start,
@@ -124,7 +126,7 @@ class State:
     Attributes:
         timeline: The label of the timeline's branch.
         index: The index of the last mark, which `Target.index` selects.
-        has_exact_users: False inside a filled gap during which users or roles changed.
+        nearest_exact: If the users and roles of `revision` are unknown, a state that has its own.
         revision: The store's revision.
         time_ms: When the backup recorded that revision, or the last change that is restored.
         highest_revision: The highest revision of any timeline in the backup directory.
@@ -136,7 +138,6 @@ class State:
     ) -> None:
         self.timeline = plan.timeline.label
         self.index = plan.steps[-1].until.index
-        self.has_exact_users = True
         self.revision = self.highest_revision = plan.revision
         self.time_ms = plan.steps[-1].until.time_ms
         self.warnings: list[str] = []
@@ -147,7 +148,7 @@ class State:
         with ExitStack() as stack:
             self._backend = stack.enter_context(closing(LmdbBackend(os.path.join(scratch, "db"))))
             self._writes = stack.enter_context(closing(LastWrites(os.path.join(scratch, "keys"))))
-            self._load()
+            self.nearest_exact = self._load()
             self._resources = stack.pop_all()
 
     @property
@@ -211,11 +212,13 @@ class State:
         """Close the scratch files."""
         self._resources.close()
 
-    def _load(self) -> None:
-        low, reached, auth = b"", self._plan.steps[0].until.revision, 0
+    def _load(self) -> Position | None:
+        """Run the first pass, and return the value of `nearest_exact`."""
+        low, reached, users = b"", self._plan.steps[0].until.revision, ExactUsers(self.revision)
         ends_early = self.revision < self._plan.steps[-1].until.revision
         for step in self._plan.steps:
             for record in self._records_until(step):
+                users.add(step.file, record)
                 if isinstance(record, Rows) and record.bucket == KEY_BUCKET:
                     rows = _between(record.rows, low, main_bound(self.revision + 1))
                     self._writes.add(rows)
@@ -227,10 +230,9 @@ class State:
                 elif isinstance(record, Mark) and ends_early:
                     if reached < self.revision or record.revision == self.revision:
                         self.time_ms = record.time_ms
-                    if step.file.fills_gap and reached < self.revision < record.revision:
-                        self.has_exact_users = record.auth == auth
-                    reached, auth = max(reached, record.revision), record.auth
+                    reached = max(reached, record.revision)
             low = max(low, main_bound(step.until.revision + 1))
+        return users.nearest
 
     def _records_until(self, step: Step) -> Iterator[Record]:
         """Yield a file's records up to the step's mark, and check the rest of the file."""

@@ -83,8 +83,7 @@ class Sampler:
     """Samples the cluster on a thread, from `start` until `stop` is set.
 
     `revision`, `raft_index` and the two sizes are the latest values, or 0 before the first sample.
-    `current` is the revision with the time at which it was last current, and `version` the storage
-    version.
+    `version` is the storage version.
     """
 
     def __init__(self, source: Source, clock: RevisionClock, stop: threading.Event) -> None:
@@ -92,7 +91,6 @@ class Sampler:
         self._clock = clock
         self._stop = stop
         self.revision = self.raft_index = self.data_bytes = self.total_bytes = 0
-        self.current = 0, 0
         self.version = ""
         self._status_due_s = 0.0
 
@@ -112,7 +110,6 @@ class Sampler:
         revision = self._source.header().revision
         if sent_ms <= (received_ms := now_ms()):
             self._clock.add(revision, sent_ms=sent_ms, received_ms=received_ms)
-            self.current = revision, sent_ms
         if revision != self.revision or time.monotonic() >= self._status_due_s:
             self.revision, self._status_due_s = revision, time.monotonic() + STATUS_INTERVAL_S
             status = self._source.status()

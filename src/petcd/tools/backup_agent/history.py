@@ -5,8 +5,9 @@ numbers. Such a cluster is recognized because its revision or Raft index has gon
 it does not have the last changes that were stored. For petcd, the timeline ID in a snapshot gives a
 further check.
 
-In the files of `backup run`, the index of a position equals its revision. The Raft index is stored
-as the row `consistent_index` of the `meta` bucket, which a restore ignores.
+In the files of `backup run`, the index of a position is its revision plus the auth version of the
+recorded users. The Raft index is stored as the row `consistent_index` of the `meta` bucket, which a
+restore ignores.
 """
 
 from dataclasses import dataclass, replace
@@ -79,12 +80,22 @@ class History:
         elif bucket == V2_BUCKET and rows:
             self.has_hidden_rows = True
 
-    def tail(self) -> Tail:
+    def tail(self, auth: int) -> Tail:
         """Return the rows by which readers compare a snapshot of this history with segments."""
         sample = Sample(self.revision)
         if not self.has_hidden_rows:  # Hidden rows shift the sub revisions of a watch's rows.
             sample.add_rows(list(self.witnesses))
-        return sample.tail()
+        return sample.tail(auth)
+
+
+def exact_mark(revision: int, auth_version: int, time_ms: int, earliest_ms: int) -> Mark:
+    """Return the mark of a state whose users are known to have `auth_version`."""
+    return Mark(revision + auth_version, revision, time_ms, earliest_ms, auth_version + 1 << 32)
+
+
+def auth_version_at(mark: Mark) -> int:
+    """Return the auth version of the users that were recorded up to `mark`."""
+    return mark.index - mark.revision
 
 
 def read_history(timeline: Timeline, keys: Keys | None) -> list[tuple[History, Mark]]:
@@ -103,7 +114,7 @@ def read_history(timeline: Timeline, keys: Keys | None) -> list[tuple[History, M
     is_behind = last.end.index < snapshot.end.index
     at_segment = replace(at_snapshot, witnesses=() if is_behind else at_snapshot.witnesses)
     for each in segments:
-        if each.end.index > last.end.index - REVISIONS:
+        if each.end.revision > last.end.revision - REVISIONS:
             _read(timeline.path(each), at_segment, keys)
     at_segment.revision = last.end.revision
     points = [(at_segment, last.end), (at_snapshot, snapshot.end)]

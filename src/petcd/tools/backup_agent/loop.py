@@ -7,7 +7,8 @@
 
 While the watch runs, another thread takes the periodic snapshots and hashes. Every failure of the
 watch leads back to the check, so two histories never mix in one timeline. A step of the wall clock
-also ends the watch, and the backup resumes from its files with a new run.
+also ends the watch, and the backup resumes from its files with a new run. After a change of users,
+the watch pauses for a download (see `users`).
 """
 
 import threading
@@ -22,7 +23,7 @@ from petcd.client.blocking.connection import Stream
 from petcd.client.errors import ClientError, Compacted, Unavailable
 from petcd.storage.backup.ancestry import branches_of, with_relisting
 from petcd.storage.backup.catalog import Timeline, read_timeline
-from petcd.storage.backup.clock import WallClock, now_ms
+from petcd.storage.backup.clock import WallClock
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import CorruptFile
 from petcd.storage.backup.housekeeping import Housekeeper
@@ -36,10 +37,11 @@ from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.disk_space import FULL_ERRORS, PACKED_RATIO_MAX, Claim, Disk
 from petcd.tools.backup_agent.clock import RevisionClock, Sampler
 from petcd.tools.backup_agent.events import RevisionAssembler
-from petcd.tools.backup_agent.history import History, divergence, read_history
+from petcd.tools.backup_agent.history import History, auth_version_at, divergence, read_history
 from petcd.tools.backup_agent.segments import Recorder
 from petcd.tools.backup_agent.snapshots import Download, Stopped, download, store
 from petcd.tools.backup_agent.source import POLL_S, Source, decode
+from petcd.tools.backup_agent.users import UserCheck, UsersChanged
 from petcd.wire.watch import WatchResponse
 
 RETRY_PAUSE_S: Final = 0.5
@@ -52,7 +54,7 @@ STALLED_S: Final = 10.0
 """A watch that sends nothing for this long, although the cluster has newer revisions, is reopened
 on another member."""
 DRAIN_S: Final = 5.0
-"""After a request to stop, the loop waits this long for changes that have not arrived yet."""
+"""After a request to stop, the loop waits this long for keys and users that have not arrived."""
 
 
 class Log(Protocol):
@@ -102,6 +104,7 @@ class BackupLoop:
         self._housekeeper = housekeeper
         self._log = log
         self._stop = stop
+        self._is_drained = threading.Event()  # Set `DRAIN_S` after `stop`.
         self._wall = WallClock()
         self._version = ""  # The last storage version that the cluster has reported.
         self._clock = RevisionClock()
@@ -111,6 +114,7 @@ class BackupLoop:
         self._ended = ""  # Why the recorder's timeline must not be continued, if already known.
         self._job: Future[_Periodic] | None = None
         self._snapshot_at = self._hash_at = self._log_error_at = self._space_at = 0.0
+        self._users_at = 0.0
         self._download_bytes = 0
         self._hashed_revision = self._stalled_revision = 0
 
@@ -121,8 +125,14 @@ class BackupLoop:
         directory cannot be used.
         """
         self._sampler.start()
+        threading.Thread(target=self._limit_drain, name="backup-drain", daemon=True).start()
         for _ in self.steps():
             pass
+
+    def _limit_drain(self) -> None:
+        self._stop.wait()
+        time.sleep(DRAIN_S)
+        self._is_drained.set()
 
     def steps(self) -> Iterator[None]:
         """Do the work of `run` except for sampling, and yield before each wait for the watch."""
@@ -167,7 +177,15 @@ class BackupLoop:
 
     def _follow_or_pause(self) -> Iterator[None]:
         try:
-            yield from self._follow(self._connect())
+            recorder = self._connect()
+            while not self._ended:
+                with suppress(UsersChanged):
+                    yield from self._follow(recorder)
+                    return
+                try:
+                    self._download_users(recorder)
+                except Stopped:
+                    raise Unavailable("the changed users have not arrived in time") from None
         except ClientError as error:
             if self._stop.is_set():
                 self._log("error", "cannot read the last changes", error=error.explain())
@@ -204,7 +222,7 @@ class BackupLoop:
         with self._download() as snapshot:
             self._check_clock(run)
             writer = self._writer_for(snapshot, run)
-            self._store(snapshot, writer)
+            self._store(snapshot, writer, self._stop)
         self._ended = ""
         self._recorder = self._start(writer, snapshot.history, snapshot.mark, 0)
         return self._recorder
@@ -289,12 +307,13 @@ class BackupLoop:
             history=history,
             start=start,
             finished=finished,
+            raft_index=lambda: self._sampler.raft_index,
         )
 
     # -- the watch ---------------------------------------------------------------------------------
 
     def _follow(self, recorder: Recorder) -> Iterator[None]:
-        """Record changes until the loop is stopped or the history ends. Raises ClientError."""
+        """Record changes until the loop or the history ends. Raises ClientError, UsersChanged."""
         # The watch includes the last stored revision. If it started at the next revision, and the
         # cluster had been compacted there, older etcd versions would omit that revision's deletes.
         stream = self._source.watch(recorder.history.revision)
@@ -316,37 +335,38 @@ class BackupLoop:
 
     def _read(self, stream: Stream, recorder: Recorder) -> Iterator[None]:
         assembler = RevisionAssembler(recorder.history.revision)
-        current_at = time.monotonic()
+        check, current_at = UserCheck(self._source, recorder), time.monotonic()
         while not self._stop.is_set() and not self._ended:
             yield
-            has_received = self._read_response(stream, assembler, recorder)
-            if has_received or self._sampler.revision == recorder.history.revision:
+            has_received = self._read_response(stream, assembler, recorder, check)
+            check.run_if_due(is_idle=not has_received)
+            if has_received or self._sampler.revision == check.revision:
                 current_at = time.monotonic()
             elif time.monotonic() > current_at + STALLED_S:
                 self._check_stall()
             recorder.segments.finish_if_due()
             if recorder.segments.wait_s() is None:  # All received revisions are on disk.
                 self._source.hold(self._settings.directory, recorder.history.revision)
-            recorder.confirm(*self._sampler.current)
             self._run_periodic_jobs(recorder)
         if not self._ended:
-            self._drain(stream, assembler, recorder)
+            self._drain(stream, assembler, recorder, check)
 
-    def _drain(self, stream: Stream, assembler: RevisionAssembler, recorder: Recorder) -> None:
+    def _drain(
+        self, stream: Stream, assembler: RevisionAssembler, recorder: Recorder, check: UserCheck
+    ) -> None:
         """Record the changes up to the cluster's current revision, and a hash of the last state."""
-        sent_ms = now_ms()
         revision, until = self._source.header().revision, time.monotonic() + DRAIN_S
-        while recorder.history.revision < revision and time.monotonic() < until:
-            self._read_response(stream, assembler, recorder)
-        recorder.segments.finish()
+        while check.revision < revision and time.monotonic() < until:
+            self._read_response(stream, assembler, recorder, check)
+            check.run_if_due(is_idle=False)
         self._check_clock(recorder.writer.run)
-        recorder.confirm(revision, sent_ms, is_last=True)
+        check.run(is_last=True)
         with suppress(ClientError):  # A large database takes too long to hash.
             if hash := self._source.hash(recorder.history.revision, DRAIN_S):
                 recorder.add_hash(hash)
 
     def _read_response(
-        self, stream: Stream, assembler: RevisionAssembler, recorder: Recorder
+        self, stream: Stream, assembler: RevisionAssembler, recorder: Recorder, check: UserCheck
     ) -> bool:
         """Wait briefly for a response, record its revisions, and return whether one arrived."""
         due_s = recorder.segments.wait_s()
@@ -362,7 +382,7 @@ class BackupLoop:
             self._log_error_at = 0.0
             fields = {"timeline": recorder.writer.timeline}
             self._log("info", "backing up changes", **fields, after=recorder.history.revision)
-        recorder.append(revisions, self._sampler.raft_index)
+        check.add(revisions)
         return True
 
     def _check_stall(self) -> None:
@@ -374,6 +394,27 @@ class BackupLoop:
 
     # -- snapshots and hashes ----------------------------------------------------------------------
 
+    def _download_users(self, recorder: Recorder) -> None:
+        """Give the recorder the cluster's current users. Raises ClientError, OSError, Stopped."""
+        self._stop.wait(max(self._users_at - time.monotonic(), 0))
+        began_s = time.monotonic()
+        with download(self._source, self._settings.scratch, self._is_drained) as snapshot:
+            self._check_clock(recorder.writer.run)
+            self._ended = self._divergence(recorder.history, snapshot)
+            if not self._ended and auth_version_at(snapshot.mark) < recorder.auth_version:
+                self._ended = "the auth revision went back"
+            if self._ended:
+                return
+            # The watch may never report the snapshot's revision if that changed a v2 directory.
+            is_ahead = snapshot.mark.revision > recorder.history.revision
+            if (is_ahead and snapshot.history.has_hidden_rows) or began_s >= self._snapshot_at:
+                self._store(snapshot, recorder.writer, self._is_drained)
+                self._note_snapshot(snapshot.history, recorder)
+            recorder.expect_users(snapshot.mark, snapshot.users())
+        recorder.segments.finish()
+        self._log("info", "backing up changed users and roles", revision=snapshot.mark.revision)
+        self._users_at = 2 * time.monotonic() - began_s  # Downloads take at most half of the time.
+
     def _run_periodic_jobs(self, recorder: Recorder) -> None:
         now, history = time.monotonic(), replace(recorder.history)
         if self._job is not None:
@@ -382,7 +423,8 @@ class BackupLoop:
                 self._finish_job(job, recorder)
         elif now >= self._snapshot_at or self._needs_snapshot(recorder):
             self._snapshot_at = now + min(SNAPSHOT_RETRY_S, self._settings.snapshot_interval_s)
-            self._job = _in_thread(lambda: self._periodic_snapshot(history, recorder.writer))
+            version, writer = recorder.auth_version, recorder.writer
+            self._job = _in_thread(lambda: self._periodic_snapshot(history, version, writer))
         elif now >= self._hash_at and history.revision != self._hashed_revision:
             self._hash_at = now + self._settings.hash_interval_s
             self._hashed_revision = history.revision
@@ -417,27 +459,34 @@ class BackupLoop:
             return
         self._ended = result.divergence
         if result.snapshot is not None:
-            self._snapshot_at = time.monotonic() + self._settings.snapshot_interval_s
-            recorder.history.has_hidden_rows |= result.snapshot.has_hidden_rows
-            self._housekeeper.run_soon()
+            self._note_snapshot(result.snapshot, recorder)
         if result.hash is not None:
             recorder.add_hash(result.hash)
 
-    def _periodic_snapshot(self, history: History, writer: TimelineWriter) -> _Periodic:
+    def _note_snapshot(self, snapshot: History, recorder: Recorder) -> None:
+        self._snapshot_at = time.monotonic() + self._settings.snapshot_interval_s
+        recorder.history.has_hidden_rows |= snapshot.has_hidden_rows
+        self._housekeeper.run_soon()
+
+    def _periodic_snapshot(
+        self, history: History, auth_version: int, writer: TimelineWriter
+    ) -> _Periodic:
         with self._download() as snapshot:
             if reason := self._divergence(history, snapshot):
                 return _Periodic(divergence=reason)
+            if auth_version_at(snapshot.mark) != auth_version:
+                return _Periodic()  # A later revision with uncertain users could get its index.
             self._check_clock(writer.run)
-            self._store(snapshot, writer)
+            self._store(snapshot, writer, self._stop)
             return _Periodic(snapshot=snapshot.history)
 
     def _download(self) -> AbstractContextManager[Download]:
         return download(self._source, self._settings.scratch, self._stop)
 
-    def _store(self, snapshot: Download, writer: TimelineWriter) -> None:
+    def _store(self, snapshot: Download, writer: TimelineWriter, stop: threading.Event) -> None:
         self._download_bytes = snapshot.file.size
         try:
-            path = store(snapshot, writer, self._stop)
+            path = store(snapshot, writer, stop)
         except OSError as error:  # A failed download says nothing about the backup's disk.
             self._housekeeper.note_failure(error)
             raise

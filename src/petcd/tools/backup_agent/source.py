@@ -8,14 +8,15 @@ import os
 import socket
 import time
 from collections.abc import Generator
-from typing import Final
+from typing import Final, NamedTuple
 from zlib import crc32
 
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.connection import Stream
-from petcd.client.errors import Compacted, Internal, OutOfRange, Unavailable
+from petcd.client.errors import Compacted, Internal, OutOfRange, Unavailable, Unimplemented
 from petcd.storage.backup.records import Hash
+from petcd.wire.auth import AuthStatusRequest, AuthStatusResponse
 from petcd.wire.codec import DecodeError, Message
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import (
@@ -46,6 +47,21 @@ _ALL_KEYS: Final = b"\0"
 _COMPARES_MAX: Final = 16  # Well below any usual --max-txn-ops.
 
 
+class AuthState(NamedTuple):
+    """The cluster's `auth_version`, or None if it cannot tell, and its revision at that moment."""
+
+    version: int | None
+    revision: int
+
+
+def auth_version(auth_revision: int, *, is_enabled: bool) -> int:
+    """Return a number that starts at 0, and grows with every change of users or authentication.
+
+    The auth revision starts at 1, and grows with every such change except `auth enable`.
+    """
+    return 2 * max(auth_revision - 1, 0) + is_enabled
+
+
 class Source:
     """The cluster behind `channel`. `timeout_s` limits each ordinary request."""
 
@@ -64,6 +80,15 @@ class Source:
         """Return the cluster's ID and current revision, from a linearizable read."""
         request = RangeRequest(key=_ALL_KEYS, count_only=True)
         return self._call(methods.RANGE, request, RangeResponse).header or ResponseHeader()
+
+    def auth_state(self) -> AuthState:
+        """Return the state of the users and the keys, from one linearizable read."""
+        try:
+            found = self._call(methods.AUTH_STATUS, AuthStatusRequest(), AuthStatusResponse)
+        except Unimplemented:
+            return AuthState(None, self.header().revision)
+        version = auth_version(found.authRevision, is_enabled=found.enabled)
+        return AuthState(version, (found.header or ResponseHeader()).revision)
 
     def raft_index(self) -> int:
         """Return the commit index of one member."""
