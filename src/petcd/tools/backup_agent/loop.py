@@ -104,7 +104,8 @@ class BackupLoop:
         self._housekeeper = housekeeper
         self._log = log
         self._stop = stop
-        self._is_drained = threading.Event()  # Set `DRAIN_S` after `stop`.
+        self._is_overdue = threading.Event()  # Set `DRAIN_S` after `stop`.
+        self._is_done = False  # Whether the last attempt to read changes has begun.
         self._wall = WallClock()
         self._version = ""  # The last storage version that the cluster has reported.
         self._clock = RevisionClock()
@@ -132,7 +133,7 @@ class BackupLoop:
     def _limit_drain(self) -> None:
         self._stop.wait()
         time.sleep(DRAIN_S)
-        self._is_drained.set()
+        self._is_overdue.set()
 
     def steps(self) -> Iterator[None]:
         """Do the work of `run` except for sampling, and yield before each wait for the watch."""
@@ -140,7 +141,7 @@ class BackupLoop:
             with suppress(Stopped):
                 with self._pausing_if_full():
                     self._connect()
-                while not self._stop.is_set():
+                while not self._is_done:
                     with self._pausing_if_full():
                         yield from self._follow_or_pause()
         finally:
@@ -176,6 +177,7 @@ class BackupLoop:
         return Claim(download_bytes=max(total_bytes, last_bytes))
 
     def _follow_or_pause(self) -> Iterator[None]:
+        self._is_done = self._stop.is_set()
         try:
             recorder = self._connect()
             while not self._ended:
@@ -187,7 +189,7 @@ class BackupLoop:
                 except Stopped:
                     raise Unavailable("the changed users have not arrived in time") from None
         except ClientError as error:
-            if self._stop.is_set():
+            if self._is_done:
                 self._log("error", "cannot read the last changes", error=error.explain())
             elif time.monotonic() >= self._log_error_at:
                 self._log_error_at = time.monotonic() + REPEAT_ERROR_S
@@ -361,6 +363,7 @@ class BackupLoop:
             check.run_if_due(is_idle=False)
         self._check_clock(recorder.writer.run)
         check.run(is_last=True)
+        self._is_done = True
         with suppress(ClientError):  # A large database takes too long to hash.
             if hash := self._source.hash(recorder.history.revision, DRAIN_S):
                 recorder.add_hash(hash)
@@ -398,7 +401,7 @@ class BackupLoop:
         """Give the recorder the cluster's current users. Raises ClientError, OSError, Stopped."""
         self._stop.wait(max(self._users_at - time.monotonic(), 0))
         began_s = time.monotonic()
-        with download(self._source, self._settings.scratch, self._is_drained) as snapshot:
+        with download(self._source, self._settings.scratch, self._is_overdue) as snapshot:
             self._check_clock(recorder.writer.run)
             self._ended = self._divergence(recorder.history, snapshot)
             if not self._ended and auth_version_at(snapshot.mark) < recorder.auth_version:
@@ -408,7 +411,7 @@ class BackupLoop:
             # The watch may never report the snapshot's revision if that changed a v2 directory.
             is_ahead = snapshot.mark.revision > recorder.history.revision
             if (is_ahead and snapshot.history.has_hidden_rows) or began_s >= self._snapshot_at:
-                self._store(snapshot, recorder.writer, self._is_drained)
+                self._store(snapshot, recorder.writer, self._is_overdue)
                 self._note_snapshot(snapshot.history, recorder)
             recorder.expect_users(snapshot.mark, snapshot.users())
         recorder.segments.finish()
