@@ -28,6 +28,8 @@ from sim.calls import Connection, ServerCall
 from sim.loop import Process
 from sim.state import SimulationState
 
+STREAMS_MAX = 4
+"""The limit that a connection announces. It is low, so that long polls need more connections."""
 DIAL_S = 0.01
 
 
@@ -211,6 +213,7 @@ class Link:
         self.endpoint = endpoint
         self.generation = 0
         self.engine = self
+        self.max_streams = STREAMS_MAX
         self.streams: list[SimStream] = []
         connection.on_broken = self._broken
 

@@ -1,4 +1,7 @@
-"""Maintains one HTTP/2 connection to each member, shared by all calls to that member.
+"""Maintains the HTTP/2 connections to the members, which all calls share.
+
+A member has one connection, unless it limits the streams of a connection. Calls can wait for a lock
+or a job indefinitely, so a call that finds no free stream gets another connection.
 
 A connection is opened on first use and replaced when it is lost, receives GOAWAY or has no stream
 IDs left. The connection to a removed member stays open until its last call ends.
@@ -6,6 +9,7 @@ IDs left. The connection to a removed member stays open until its last call ends
 
 import asyncio
 from collections.abc import Collection
+from itertools import chain
 from typing import NamedTuple
 
 from petcd.client.aio.connection import (
@@ -43,25 +47,32 @@ class MemberConnections:
         self._settings = dialing
         self._tls = tls
         self._dialer = Dialer()
-        self._open: dict[str, Connection] = {}
+        self._open: dict[str, list[Connection]] = {}
         self._dialling: dict[str, asyncio.Task[Connection]] = {}
         self._leaving: list[Connection] = []
 
     def usable(self, url: str) -> Connection | None:
-        """Return the connection to a member, or None if there is none that accepts new calls."""
-        connection = self._open.get(url)
-        if connection is not None and connection.usable:
-            return connection
+        """Return a connection to a member, or None if none can start a call immediately."""
+        for connection in self._open.get(url, ()):
+            if connection.usable and not is_full(connection):
+                return connection
         return None
 
     def dial(self, url: str) -> asyncio.Task[Connection]:
         """Return the task that connects to a member, starting the task if needed. Awaiting the task
-        may raise OSError."""
+        may raise OSError. Other calls may have taken all streams of the result."""
         task = self._dialling.get(url)
         if task is None:
             task = asyncio.get_running_loop().create_task(self._dial(url))
             self._dialling[url] = task
         return task
+
+    async def connected(self, url: str) -> Connection:
+        """Return a connection to a member that has a free stream. Raises OSError."""
+        while (connection := self.usable(url)) is None:
+            if not is_full(connection := await asyncio.shield(self.dial(url))):
+                break
+        return connection
 
     async def _dial(self, url: str) -> Connection:
         try:
@@ -85,10 +96,9 @@ class MemberConnections:
             raise OSError(str(error)) from None
         finally:
             del self._dialling[url]
-        before = self._open.pop(url, None)
-        if before is not None:
-            self._leave(before)
-        self._open[url] = connection
+        before = self._open.get(url, [])
+        self._open[url] = [*(each for each in before if each.usable), connection]
+        self._leave([each for each in before if not each.usable])
         return connection
 
     def keep_only(self, urls: Collection[str]) -> None:
@@ -97,8 +107,8 @@ class MemberConnections:
             self._leave(self._open.pop(url))
         self._leaving = [each for each in self._leaving if not _close_if_idle(each)]
 
-    def _leave(self, connection: Connection) -> None:
-        self._leaving = [each for each in (*self._leaving, connection) if not _close_if_idle(each)]
+    def _leave(self, leaving: list[Connection]) -> None:
+        self._leaving = [each for each in self._leaving + leaving if not _close_if_idle(each)]
 
     async def stop(self) -> None:
         """Cancel all connection attempts and close all connections."""
@@ -107,10 +117,16 @@ class MemberConnections:
             task.cancel()
         if dialing:
             await asyncio.wait(dialing)
-        for connection in (*self._open.values(), *self._leaving):
+        for connection in chain(*self._open.values(), self._leaving):
             connection.close()
         self._open.clear()
         self._leaving.clear()
+
+
+def is_full(connection: Connection) -> bool:
+    """Return whether a new call would have to wait until an open call has ended."""
+    engine = connection.engine
+    return len(engine.streams) + len(engine.waiting) >= max(engine.max_streams, 1)
 
 
 def _close_if_idle(connection: Connection) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from petcd.client.aio.connection import Connection
 from petcd.client.errors import ClientError, Unavailable
-from petcd.proxy.member_connections import MemberConnections
+from petcd.proxy.member_connections import MemberConnections, is_full
 from petcd.proxy.upstreams import Upstreams
 
 RESPONSE_TIMEOUT_S = 5.0
@@ -63,12 +63,16 @@ class Route:
             if dialing.cancelled():
                 return
             fault = dialing.exception()
-            if fault is None:
-                self._connection = dialing.result()
-                found(self._connection)
-            else:
+            if fault is not None:
                 self._upstreams.failed(url, str(fault) or type(fault).__name__)
                 self.next(found, over)
+            elif is_full(dialing.result()):  # Other calls took the streams, so dial again.
+                self._left.append(url)
+                self._tried -= 1
+                self.next(found, over)
+            else:
+                self._connection = dialing.result()
+                found(self._connection)
 
         self._connections.dial(url).add_done_callback(dialled)
 
@@ -85,7 +89,7 @@ async def read_from_any(
     for url in upstreams.available():
         try:
             async with asyncio.timeout(RESPONSE_TIMEOUT_S):
-                connection = connections.usable(url) or await asyncio.shield(connections.dial(url))
+                connection = await connections.connected(url)
                 return await connection.unary(path, request)
         except ClientError as error:
             last = error

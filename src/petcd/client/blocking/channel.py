@@ -142,6 +142,8 @@ class Channel:
         self._children: set[Channel] = set()
         """Channels created by `child`, which are closed together with this channel."""
         self._parent: Channel | None = None
+        self._polls: dict[Channel | None, int] = {None: 0}
+        """The numbers of long polls in flight on this channel (None) and on its children."""
 
     # -- calls -------------------------------------------------------------------------------------
 
@@ -161,6 +163,8 @@ class Channel:
         A `LongPoll` is such a request.
         """
         until = None if timeout_s is None else self.io.now() + timeout_s
+        if isinstance(idempotent, LongPoll) and self.io.shares_connections:
+            return self._poll(path, request, until, metadata, repeatable, idempotent)
         logins = self.logins
         may_begin = (logins or self.credentials is None) and (timeout_s is None or timeout_s > 0)
         connection = self._pool.take() if may_begin else None
@@ -183,6 +187,36 @@ class Channel:
         return self._call_with_retries(
             path, request, until, metadata, first, repeatable=repeatable, idempotent=idempotent
         )
+
+    def _poll(
+        self,
+        path: bytes,
+        request: bytes,
+        until: float | None,
+        metadata: Metadata,
+        repeatable: bool,
+        poll: LongPoll,
+    ) -> bytes:
+        """Send a long poll so that it cannot delay other requests.
+
+        A member or a proxy can limit the streams of a connection, and further requests then wait
+        in the client. Polls therefore take at most half of the streams. The others go to child
+        channels, which stay open for reuse. All watches, and so all locks, share one stream.
+        """
+        polls, child = self._polls, None
+        streams_max = (self._connected(until)).engine.max_streams
+        if polls[None] >= streams_max // 2:
+            free = (each for each in polls if each is not None and polls[each] < streams_max)
+            child = next(free, None) or self.child(self._order)
+            if set(child.endpoints) != set(self.endpoints):
+                child.endpoints, child._order = list(self.endpoints), self._order
+        polls[child] = polls.get(child, 0) + 1
+        try:
+            return (child or self)._call_with_retries(
+                path, request, until, metadata, None, repeatable=repeatable, idempotent=poll
+            )
+        finally:
+            polls[child] -= 1
 
     def _call_with_retries(
         self,

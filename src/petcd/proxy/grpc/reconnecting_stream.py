@@ -135,14 +135,12 @@ class ReconnectingStream:
         )
 
     async def _connection(self, url: str) -> Connection | None:
-        connection = self._connections.usable(url)
-        if connection is None:
-            try:
-                connection = await asyncio.shield(self._connections.dial(url))
-            except OSError as error:
-                self._reason = str(error) or type(error).__name__
-                self._upstreams.failed(url, self._reason)
-        return connection
+        try:
+            return await self._connections.connected(url)
+        except OSError as error:
+            self._reason = str(error) or type(error).__name__
+            self._upstreams.failed(url, self._reason)
+            return None
 
     async def _use(self, connection: Connection) -> ClientCall:
         """Open the stream on a connection and return the call once it has ended."""

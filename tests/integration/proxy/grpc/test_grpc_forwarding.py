@@ -168,7 +168,7 @@ def test_a_message_that_the_proxy_rejects_ends_the_call_at_the_member(world, tmp
                 call.send(bytes(TransportLimits().max_message_bytes + 1))
                 assert (await ended(call))[0] == RESOURCE_EXHAUSTED
                 await world.until(lambda: member.calls[0].cancelled)
-                (upstream,) = proxy._connections._open.values()
+                ((upstream,),) = proxy._connections._open.values()
                 assert not upstream.engine.streams
 
     world.run(main())
@@ -330,7 +330,7 @@ def test_a_slow_reader_causes_backpressure_and_bounded_memory_use(world, tmp_pat
                     before = now
                     await asyncio.sleep(0.1)
                     now = len(member_sent) if slow == "client" else call.queued_bytes
-                (upstream,) = proxy._connections._open.values()
+                ((upstream,),) = proxy._connections._open.values()
                 (downstream,) = proxy._listener.connections
                 held = upstream.engine.queued_bytes + downstream.engine.queued_bytes
                 assert held < 3 << 20

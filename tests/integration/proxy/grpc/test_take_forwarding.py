@@ -75,3 +75,18 @@ def test_a_proxy_that_owns_keys_does_not_serve_take(world):
             assert (await ended(engine, TAKE, request)).status == UNIMPLEMENTED
 
     world.run(main())
+
+
+def test_waiting_calls_delay_no_read_at_the_stream_limit_of_a_member(world):
+    async def main():
+        async with (
+            petcd.Server(max_concurrent_streams=3) as server,
+            world.grpc_proxying([SimpleNamespace(url=server.endpoint)]) as proxy,
+            world.grpc_client(proxy) as engine,
+        ):
+            take = TakeRequest(source_prefix=b"j/", claim_prefix=b"c/", lease=1, wait_ms=30_000)
+            waiting = [engine.unary(TAKE, take.encode()) for _ in range(10)]
+            read = await asyncio.wait_for(ended(engine, RANGE, RangeRequest(key=b"k")), 20)
+            assert read.status == 0 and all(call.status is None for call in waiting)
+
+    world.run(main())
