@@ -12,7 +12,6 @@ import pytest
 
 import petcd
 from petcd import errors
-from petcd.client.blocking.recipes import message_reader
 from petcd.client.blocking.recipes.message_log import MessageLog
 from petcd.client.blocking.recipes.message_reader import MessageReader
 from testkit.polling import wait_until
@@ -20,7 +19,7 @@ from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600
-RETAINED = 3 * message_reader.SMALL_TOPIC
+RETAINED = 300
 
 
 @pytest.fixture(scope="module", params=["petcd", "etcd"])
@@ -30,8 +29,7 @@ def endpoint(request) -> Iterator[str]:
 
 
 @pytest.fixture
-def client(endpoint: str, monkeypatch) -> Iterator[petcd.Client[str]]:
-    monkeypatch.setattr(message_reader, "SCAN_S", LONG)
+def client(endpoint: str) -> Iterator[petcd.Client[str]]:
     with petcd.Client(endpoint, timeout=60) as opened:
         opened.delete(prefix="")
         yield opened
@@ -39,7 +37,7 @@ def client(endpoint: str, monkeypatch) -> Iterator[petcd.Client[str]]:
 
 @pytest.fixture
 def topic(client: petcd.Client, endpoint: str) -> Iterator[petcd.Topic]:
-    """A topic that is too large to be scanned for each pull."""
+    """A topic with retained messages."""
 
     async def fill() -> None:
         async with petcd.AsyncClient(endpoint, timeout=60) as ann, ann.topic("t") as filled:
@@ -159,30 +157,6 @@ def test_a_slow_counted_publish_is_delivered_in_order(client, topic: petcd.Topic
         assert drain(group) == ["slow", "fast"]
 
 
-def test_the_position_never_passes_a_slow_uncounted_message(client, topic: petcd.Topic) -> None:
-    """Consumers of every release continue after the position, so the message would be lost."""
-    with topic.group("g") as group:
-        assert not drain(group)
-        client.put(f"t/messages/{1:016x}-a-1", "slow")
-        topic.publish("fast")
-        assert drain(group) == ["slow", "fast"]
-
-
-def test_a_prompt_uncounted_message_needs_no_periodic_scan(client, topic: petcd.Topic) -> None:
-    with topic.group("g") as group:
-        assert not drain(group)
-        client.put(f"t/messages/{client.put('other', '').revision:016x}-a-1", "prompt")
-        assert drain(group) == ["prompt"]
-
-
-def test_an_idle_group_finds_a_slow_uncounted_message(client, topic, monkeypatch) -> None:
-    monkeypatch.setattr(message_reader, "SCAN_S", 1)
-    with topic.group("g") as group:
-        assert not drain(group)
-        client.put(f"t/messages/{1:016x}-a-1", "slow")
-        wait_until(lambda: drain(group) == ["slow"], timeout_s=60)
-
-
 def test_uncounted_messages_are_not_taken_for_skipped_ones(client: petcd.Client) -> None:
     with client.topic("t", ttl=LONG) as topic:
         client.put(f"t/messages/{1:016x}-a-1", "old"), topic.publish("new")
@@ -192,12 +166,12 @@ def test_uncounted_messages_are_not_taken_for_skipped_ones(client: petcd.Client)
 
 def test_brief_consumers_share_a_lease_and_leave_no_empty_one(client, endpoint: str) -> None:
     before = set(client.leases.list())
-    with client.topic("t", ttl=LONG) as topic:
+    with client.topic("t", ttl=LONG, max_age=LONG) as topic:
         for number in range(6):
             topic.publish(str(number))
             with (
                 petcd.Client(endpoint, timeout=60) as brief,
-                brief.topic("t", ttl=LONG).group("g", after=0) as group,
+                brief.topic("t", ttl=LONG, max_age=LONG).group("g", after=0) as group,
             ):
                 assert drain(group) == [str(number)]
     left = set(client.leases.list()) - before

@@ -63,19 +63,6 @@ def test_each_message_is_either_delivered_or_counted_once(
             assert values.count("retained") == retained
 
 
-def test_uncounted_messages_are_reported_if_an_older_message_outlasts_them(client) -> None:
-    with client.topic("t", ttl=LONG) as topic, topic.group("g") as group:
-        position = topic.publish("read")
-        assert drain(group) == ["read"]
-        keys = [f"t/messages/{position:016x}-a-{number}" for number in range(3)]
-        for key in keys:
-            client.put(key, "")
-        for key in keys:
-            client.delete(key)
-        client.delete(prefix="t/messages/")
-        assert not drain(group) and group.counts().skipped == 3
-
-
 def test_a_listing_finds_the_errors_of_scattered_jobs(client: petcd.Client) -> None:
     with client.queue("q", ttl=LONG) as queue, client.queue("q", ttl=LONG, attempts=1) as strict:
         for number in range(21):

@@ -62,11 +62,11 @@ def test_a_revived_job_has_no_error() -> None:
         assert [(job.state, job.last_error) for job in queue.jobs()] == [("waiting", None)]
 
 
-def test_a_subscriber_learns_of_missed_messages_without_the_counter() -> None:
+def test_a_subscriber_resumes_without_the_counter() -> None:
     with limited(2) as client, client.topic("t", ttl=LONG, max_messages=3) as topic:
         position, *_ = [topic.publish(str(number)) for number in range(10)]
         message = next(topic.subscribe(after=position))
-        assert (message.value, message.skipped) == ("7", 6)
+        assert message.value == "7"
 
 
 @pytest.mark.parametrize("is_late", [False, True])

@@ -14,7 +14,6 @@ import pytest
 import petcd
 from petcd import JobCounts, errors
 from petcd.client import methods
-from petcd.client.requests import kv
 from petcd.client.results import Page
 from tests.support.clients.watched_client import WatchedClient
 from tests.support.comparison.peers import start
@@ -165,7 +164,8 @@ def test_a_group_counts_and_purges_its_unread_messages(client: petcd.Client) -> 
 def test_readers_learn_how_many_messages_they_missed(
     client: petcd.Client, caplog, retained: int
 ) -> None:
-    with client.topic("t", ttl=LONG, max_messages=3) as topic, topic.group("g") as group:
+    topic = client.topic("t", ttl=LONG, max_messages=3, max_age=LONG)
+    with topic, topic.group("g") as group:
         position, missed = topic.publish("read"), 10 - retained
         paused = topic.subscribe(after=0)
         assert drain(group) == ["read"] and next(paused).skipped == 0
@@ -193,7 +193,7 @@ def test_concurrent_publishes_overlap_and_survive_lost_responses(
         together, sent = asyncio.Barrier(60), {}
 
         async def lose_first_response(call, send):
-            if call.reads or not call.what.startswith("transaction") or call.request in sent:
+            if call.reads or b"t/writers/published" not in call.request or call.request in sent:
                 return await send()
             sent[call.request] = send
             await together.wait()  # Publishes that wait for each other never get past this.
@@ -302,80 +302,6 @@ def test_a_write_that_is_applied_over_the_quota_succeeds(client, endpoint: str) 
     asyncio.run(main())
 
 
-def publish_uncounted(client: petcd.Client, count: int) -> int:
-    """Publish as 0.5.0 does with `max_messages=3`, and return the last position."""
-    for number in range(count):
-        kept = client.range(prefix="t/messages/")
-        position = client.put(f"t/messages/{kept.revision:016x}-a-{number}", "old").revision
-        if len(kept) == 3:
-            client.delete(kept[0].key)
-    return position
-
-
-@pytest.mark.parametrize("counted", [0, 2, 5])
-def test_readers_learn_of_missed_messages_that_were_not_counted(
-    client: petcd.Client, caplog, counted: int
-) -> None:
-    position = publish_uncounted(client, 1)
-    with client.topic("t", ttl=LONG, max_messages=3) as topic, topic.group("g") as group:
-        publish_uncounted(client, 12 - counted)
-        for _ in range(counted):
-            topic.publish("new")
-        assert next(topic.subscribe(after=position)).skipped == 9
-        assert len(drain(group)) == 3 and group.counts().skipped == 9
-        client.compact(publish_uncounted(client, 2))
-        assert len(drain(group)) == 2 and "may have skipped" not in caplog.text
-        client.compact(publish_uncounted(client, 5))
-        assert len(drain(group)) == 3 and "may have skipped uncounted" in caplog.text
-
-
-def test_a_reader_without_time_to_count_still_gets_its_messages(
-    client: petcd.Client, caplog, monkeypatch
-) -> None:
-    monkeypatch.setattr("petcd.client.blocking.recipes.message_reader.HISTORY_TIME_SHARE", -1)
-    position = publish_uncounted(client, 1)
-    publish_uncounted(client, 5)
-    assert next(client.topic("t").subscribe(after=position)).value == "old"
-    assert "may have skipped uncounted" in caplog.text
-
-
-@pytest.mark.parametrize("later", [0, 1])
-def test_readers_learn_of_uncounted_messages_that_all_expired(
-    client: petcd.Client, later: int
-) -> None:
-    with client.topic("t", ttl=LONG) as topic, topic.group("g") as group:
-        position = topic.publish("read")
-        assert drain(group) == ["read"]
-        for _ in range(2):
-            publish_uncounted(client, 7)
-            client.delete(prefix="t/messages/")
-        for _ in range(later):
-            topic.publish("new")
-        assert len(drain(group)) == later and group.counts().skipped == 14
-        topic.publish("last")
-        assert drain(group) == ["last"] and group.counts().skipped == 14
-        assert next(topic.subscribe(after=position)).skipped == 14
-
-
-def test_a_group_scans_a_backlog_only_a_few_times(client: petcd.Client, monkeypatch) -> None:
-    scans, page = [], kv.page
-
-    def recording(view, wanted):
-        if wanted.prefix == "t/messages/" and wanted.min_create_revision:
-            scans.append(wanted.keys_only)
-        return page(view, wanted)
-
-    monkeypatch.setattr("petcd.client.blocking.recipes.copier.BATCH_CALLS", 2)
-    monkeypatch.setattr(kv, "page", recording)
-    with client.topic("t", ttl=LONG) as topic, topic.group("g", after=0) as group:
-        for number in range(30):
-            topic.publish(str(number))
-        assert all(group.pull(0).done() for _ in range(5))
-        client.put(f"t/messages/{1:016x}-slow-publisher", "30")
-        assert drain(group) == [str(number) for number in range(5, 31)]
-    assert 1 < len(scans) <= 4 and all(scans)
-
-
 @pytest.mark.parametrize("is_compacted", [False, True])
 def test_expired_jobs_are_counted_once(client: petcd.Client, caplog, is_compacted: bool) -> None:
     with client.queue("q", ttl=LONG, attempts=1) as queue:
@@ -478,7 +404,6 @@ def test_the_roles_of_earlier_releases_suffice(server: str) -> None:
             *("t/groups/g/position", "t/messages/"),
         ],
         "creator": ["t/groups/g/position"],
-        "monitor": ["t/groups/g/jobs/"],
         "root": [],
     }
     with contextlib.ExitStack() as stack:
@@ -490,7 +415,7 @@ def test_the_roles_of_earlier_releases_suffice(server: str) -> None:
             for prefix in prefixes:
                 admin.roles.grant(name, "readwrite", prefix=prefix)
         admin.users.enable()
-        producer, worker, creator, monitor, root = (
+        producer, worker, creator, root = (
             stack.enter_context(petcd.Client(endpoint, user=name, password="secret", timeout=60))
             for name in roles
         )
@@ -501,7 +426,6 @@ def test_the_roles_of_earlier_releases_suffice(server: str) -> None:
                 assert queue.size() == 1 and queue.pull(0).again(error="why")
                 job = queue.pull(0)
                 assert job.last_error == "why" and job.done() and queue.pull(0) is None
-        assert monitor.topic("t").group("g").size() == 0
         # The worker cannot read the topic's counter. Other clients must not infer a loss from that.
         for consumer in (worker, worker, root, worker, root):
             producer.topic("t").publish("job")

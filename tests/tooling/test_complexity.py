@@ -11,9 +11,7 @@ PACKAGE = Path(__file__).resolve().parents[2] / "src" / "petcd"
 COMPLEXITY_MAX = 20
 TOLERATED = {
     "base/go_text/json_syntax.py:scan_steps",
-    "client/aio/recipes/message_reader.py:MessageReader._scan",
     "client/aio/recipes/writer.py:Writer._write_with_retries",
-    "client/blocking/recipes/message_reader.py:MessageReader._scan",
     "client/blocking/recipes/writer.py:Writer._write_with_retries",
     "core/cluster/startup.py:decide_bootstrap",
     "core/cluster/startup.py:decide_identity",

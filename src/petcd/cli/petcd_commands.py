@@ -139,6 +139,7 @@ ROOT = Group(
                         "pull", "Process a topic's messages in a consumer group", _TOPIC + "PULL"
                     ),
                     Entry("status", "Show the lag of a topic's consumer groups", _TOPIC + "STATUS"),
+                    Entry("delete-group", "Delete a consumer group", _TOPIC + "DELETE_GROUP"),
                 ),
             ),
             Entry(

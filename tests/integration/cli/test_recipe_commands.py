@@ -1,6 +1,7 @@
 """`petcd queue` and `petcd topic` against a server."""
 
 import io
+import shlex
 import signal
 import socket
 import subprocess
@@ -168,6 +169,17 @@ def test_messages_are_deleted_only_above_a_limit_that_was_given(
         assert client.range(prefix="prices/messages/", count_only=True).count == 3
         command("topic", "publish", "--max-messages=1", "prices", "4")
         assert [message.value for message in client.range(prefix="prices/messages/")] == ["4"]
+
+
+def test_a_full_topic_names_the_command_that_deletes_its_group(command: Run) -> None:
+    command("topic", "pull", "--wait=1ms", "prices", "old billing")
+    code, out, err = command("topic", "publish", "--capacity=2", "prices", *"abcde")
+    assert (code, len(out.split())) == (1, 3)
+    deleting = shlex.split(err.partition("with: petcd ")[2].partition(" (")[0])
+    assert deleting == ["topic", "delete-group", "prices", "old billing"]
+    assert command(*deleting) == (0, "", "")
+    assert command(*deleting)[0] == 1 and command("topic", "status", "prices") == (0, "", "")
+    assert command("topic", "publish", "--capacity=2", "prices", "f")[0] == 0
 
 
 def test_members_of_a_group_share_messages(command: Run) -> None:

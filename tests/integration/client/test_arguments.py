@@ -228,7 +228,7 @@ CASES = {
     "count": Case(2, 1, lambda trial: trial.use() and trial.result),
     "attempts": Case(1, 2, redelivered),
     "retry_delay": Case(0, timedelta(minutes=1), delayed),
-    **dict.fromkeys(("max_jobs", "max_messages"), Case(1, 2, holds_two)),
+    **dict.fromkeys(("max_jobs", "max_messages", "capacity"), Case(1, 2, holds_two)),
     "codec": Case(None, petcd.JSON, lambda trial: trial.stored()[0].value == '""'),
     "after": Case(None, 0, lambda trial: trial.use().pull(0) is not None),
     "check": Case(False, True, lambda trial: bool(trial.stored())),

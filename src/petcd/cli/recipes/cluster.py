@@ -62,6 +62,11 @@ def seconds(session: Session, name: str) -> int:
     return value
 
 
+def optional_seconds(session: Session, name: str) -> int | None:
+    """Like `seconds`, but return None if the flag is 0, which means no limit."""
+    return seconds(session, name) if session.flags.seconds(name) else None
+
+
 def limit(session: Session, name: str) -> int:
     """Return an integer flag. Raises CommandError if it is less than 1."""
     value = session.flags.integer(name)

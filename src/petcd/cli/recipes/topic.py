@@ -1,19 +1,16 @@
 """`petcd topic`: publish/subscribe messaging and consumer groups."""
 
 import sys
-from collections.abc import Iterator
 
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, DURATION, UINT, Flag
 from petcd.cli.framework.listings import WRITE_OUT, json_record, wants_json
-from petcd.cli.recipes.cluster import limit, name_of, open_client, seconds, values
+from petcd.cli.recipes.cluster import limit, name_of, open_client, optional_seconds, seconds, values
 from petcd.cli.recipes.counts import print_counts
 from petcd.cli.recipes.outages import reporting_outages
-from petcd.cli.recipes.queue import WEEK
 from petcd.cli.recipes.worker import FLAGS, check_command, work
-from petcd.client.blocking.client import Client
 
 AFTER = Flag(
     "after",
@@ -25,11 +22,16 @@ AFTER = Flag(
 
 
 def publish(session: Session) -> None:
-    name, max_age = name_of(session, "topic"), seconds(session, "max-age")
-    max_messages = session.flags.integer("max-messages") or sys.maxsize
+    name, flags = name_of(session, "topic"), session.flags
+    capacity: int | None = limit(session, "capacity")
+    max_messages, max_age = None, optional_seconds(session, "max-age")
+    if "max-messages" in flags.given:
+        if "capacity" in flags.given:
+            raise CommandError(BAD_ARGUMENTS, "--capacity and --max-messages exclude each other")
+        capacity, max_messages = None, flags.integer("max-messages") or sys.maxsize
     with (
         open_client(session, f"{name}/") as client,
-        client.topic(name, max_messages=max_messages, max_age=max_age) as topic,
+        client.topic(name, capacity=capacity, max_messages=max_messages, max_age=max_age) as topic,
     ):
         for message in values(session):
             session.console.line(topic.publish(message))
@@ -78,17 +80,21 @@ def pull(session: Session) -> None:
 def status(session: Session) -> None:
     name = name_of(session, "topic")
     with open_client(session, f"{name}/") as client, client.topic(name) as topic:
-        groups = list(_groups(client, f"{name}/groups/"))
+        groups = topic.groups()
         if missing := [group for group in session.args[1:] if group not in groups]:
             raise CommandError(ERROR, f"the topic {name!r} has no consumer group {missing[0]!r}")
         counts = {group: topic.group(group).counts() for group in session.args[1:] or groups}
         print_counts(session, counts, are_groups=True)
 
 
-def _groups(client: Client[bytes], prefix: str) -> Iterator[str]:
-    for pair in client.scan(prefix=prefix, keys_only=True):
-        if pair.key.endswith("/position"):
-            yield pair.key.removeprefix(prefix).removesuffix("/position")
+def delete_group(session: Session) -> None:
+    name = name_of(session, "topic")
+    if len(session.args) != 2:
+        raise CommandError(BAD_ARGUMENTS, "name one topic and one consumer group")
+    group = session.args[1]
+    with open_client(session, f"{name}/") as client, client.topic(name) as topic:
+        if not topic.delete_group(group):
+            raise CommandError(ERROR, f"the topic {name!r} has no consumer group {group!r}")
 
 
 def _after(session: Session) -> int | None:
@@ -104,21 +110,23 @@ Publishes each message argument to the topic <name>. Without message arguments, 
 of stdin. Empty lines are skipped; to publish an empty message, pass '' as an argument. Prints the
 position of each message; positions increase monotonically.
 
-Messages are retained for --max-age, so that later subscribers can read them. With --max-messages,
-only that many of the newest messages are retained, regardless of their publisher.""",
+The topic retains about --capacity messages for later subscribers. An older message is deleted once
+all consumer groups have read it, and a publish fails while a group has that many unread messages.
+--max-messages and --max-age instead delete messages even if a group has not read them.""",
     (
         ("% topic publish prices 'apples 3'", "publish one message"),
         ("tail -f access.log | % topic publish visits", "publish each line as it is written"),
     ),
     (
+        Flag("capacity", UINT, 100_000, "number of messages to retain", guard=None),
         Flag(
             "max-messages",
             UINT,
             0,
-            "maximum number of messages to retain (0: no limit)",
+            "delete older messages beyond this number, read or not (0: no limit at all)",
             guard=None,
         ),
-        Flag("max-age", DURATION, WEEK, "time after which a message expires", guard=None),
+        Flag("max-age", DURATION, 0, "time after which a message expires (0: never)", guard=None),
     ),
 )
 SUBSCRIBE = Command(
@@ -162,4 +170,13 @@ topic <name>. The lag is the number of messages that the group has not finished.
 were deleted before the group read them.""",
     (("% topic status visits", "show how far each group is behind"),),
     (WRITE_OUT,),
+)
+DELETE_GROUP = Command(
+    "delete-group <name> <group>",
+    delete_group,
+    """
+Deletes the consumer group <group> of the topic <name>, with its unfinished and dead messages. The
+topic then no longer retains messages for that group. Stop the group's workers first, because a
+running worker creates the group again.""",
+    (("% topic delete-group visits billing", "delete a group that is no longer used"),),
 )

@@ -10,7 +10,6 @@ space.
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from logging import DEBUG
 from typing import Any, Protocol, Self
 
@@ -20,11 +19,11 @@ from petcd.client.aio.recipes.group_progress import GroupProgress, Progress
 from petcd.client.aio.recipes.inventory import PAGE_KEYS
 from petcd.client.aio.recipes.job_keys import PRIORITY
 from petcd.client.aio.recipes.message_log import MessageLog
+from petcd.client.aio.recipes.message_reader import MessageReader
 from petcd.client.aio.recipes.queue import Job, Queue
 from petcd.client.aio.recipes.waiting import Wait
 from petcd.client.aio.watches import Watch
 from petcd.client.job_reports import JobCounts, JobInfo
-from petcd.client.logger import LOGGER
 from petcd.client.results import Event, Page
 from petcd.client.transactions import Get
 from petcd.client.unused import Unused
@@ -37,7 +36,8 @@ class _Topic(Protocol):
 class Group[V](Queue[V]):
     """A consumer group, returned by `Topic.group`: a `Queue` whose jobs are a topic's messages.
 
-    Messages that are deleted before the group reads them are logged, and counted by `counts`.
+    Only an explicit `max_messages` or `max_age` deletes messages before the group reads them. Such
+    messages are logged, and counted by `counts`.
     """
 
     _log: MessageLog
@@ -79,14 +79,8 @@ class Group[V](Queue[V]):
 
     async def _size(self) -> int:
         jobs = await self._page(Get(prefix=self._jobs, count_only=True))
-        try:
-            progress = await self._progress.position(jobs.revision, self._context.deadline(None))
-            return jobs.count + await self._log.count_after(progress.position, jobs.revision, None)
-        except e.PermissionDenied as error:  # Before 0.6.0, this call read only the jobs.
-            LOGGER.error(
-                "the size of %s omits its unread messages: %s", self._progress.reader, error
-            )
-            return jobs.count
+        progress = await self._progress.position(jobs.revision, self._context.deadline(None))
+        return jobs.count + await self._log.count_after(progress.position, jobs.revision, None)
 
     async def _counts(self, revision: int) -> JobCounts:
         self._unused.dismiss()
@@ -99,7 +93,8 @@ class Group[V](Queue[V]):
         async for job in super()._live_jobs():
             yield job
         position = (await self._progress.position(0, self._context.deadline(None))).position
-        while page := await self._log.after(position, PAGE_KEYS, None):
+        reader = MessageReader(self._log)
+        while page := (await reader.read(position, None, PAGE_KEYS, None)).page:
             for pair in page:
                 yield JobInfo(self._context.with_codec(pair), "waiting", PRIORITY)
             if not page.more:
@@ -122,13 +117,10 @@ class Group[V](Queue[V]):
         return retained + await super()._purge(states)
 
     def _watches(self, revision: int) -> list[Watch[Event[V]]]:
-        """One range would include other groups. The tallies show new jobs without their values."""
-        watch = partial(self._context.client.watch, revision=revision, compacted="relist")
-        return [
-            watch(prefix=self._log.prefix, only="put"),
-            watch(prefix=self._claims, only="delete"),
-            watch(prefix=self._keys.tallies, only="put"),
-        ]
+        messages = self._context.client.watch(
+            prefix=self._log.prefix, only="put", revision=revision, compacted="relist"
+        )
+        return [messages, *super()._watches(revision)]
 
     def _may_be_work(self, event: Event[Any]) -> bool:
-        return not event.key.startswith(self._keys.tallies) or event.key.endswith("/timer")
+        return event.key.startswith(self._log.prefix) or super()._may_be_work(event)

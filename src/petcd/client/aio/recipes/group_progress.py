@@ -88,8 +88,9 @@ class GroupProgress:
         if new.passed is None:
             new = new._replace(passed=await self._log.passed(new.position, self.reader, until))
         creating = self.changing(new, new)
+        then = [*creating.then, Put(self._log.new_groups, b"")]
         try:
-            result = await self._send(Txn(creating.when, creating.then, self._reads), until)
+            result = await self._send(Txn(creating.when, then, self._reads), until)
         except e.PermissionDenied:  # A role that only creates groups needs only their position.
             await self._send(Txn(creating.when, creating.then[:1]), until)
             return await self.position(0, until)

@@ -1,16 +1,18 @@
 """Reads a topic for one subscriber or consumer, and counts the messages that it has missed.
 
-A key has the revision at which its publish began, and a publisher before 0.6.0 can commit it at any
-later time without leaving another trace. Only a scan of all retained keys is sure to find such a
-message. A reader therefore scans keys without their values, and remembers more of them with each
-scan, so a backlog takes a few scans in total. It reads the values from a narrow range of keys.
-That costs a second request, but etcd would load every retained value for a scan with values.
+A key starts with the revision at which its publish began, and the message's position is a later
+revision. Keys therefore sort only approximately by position. A reader lists them in *passes*, each
+of which covers the messages up to one revision:
 
-The counter of `message_log` omits the messages of such publishers, and a reader's role may not
-cover it. A reader whose position is no longer retained therefore also counts in the history.
+1. One filtered read finds the slow publishes, whose keys sort before the reader's position.
+2. The other keys are listed in key order, a page at a time. Once a key that starts with the
+   revision R is listed, so is every message up to the position R.
 
-A position advances only over keys from a scan. A consumer group omits scans that would probably
-find nothing, which can delay the message of such a publisher but cannot lose it.
+Each key is listed once, so a replay takes linear time. The values are read separately, from a
+narrow range of keys, because a consumer needs only some of them.
+
+The start of a pass compares the number of unread messages with the counter of `message_log`. A
+message that is deleted during a pass is counted by the next pass.
 
 `petcd.client.blocking.recipes.message_reader` is generated from this file.
 """
@@ -18,33 +20,16 @@ find nothing, which can delay the message of such a publisher but cannot lose it
 import re
 from bisect import bisect_right
 from contextlib import suppress
-from dataclasses import replace
-from math import inf
-from typing import Any, NamedTuple
+from operator import attrgetter
+from typing import NamedTuple
 
 from petcd.client import errors as e
-from petcd.client.aio.recipes.context import RecipeContext
-from petcd.client.aio.recipes.message_log import ADVICE, MessageLog, Published
-from petcd.client.logger import LOGGER
-from petcd.client.requests import txn
+from petcd.client.aio.recipes.message_log import MessageLog, Published
 from petcd.client.results import KeyValue, Page
-from petcd.client.transactions import Get, Txn
+from petcd.client.transactions import Get
 
-SCAN_GROWTH, SCAN_KEYS_MAX = 4, 1000
-"""A scan returns this multiple of the messages that the reader has downloaded since its last."""
-SCAN_S = 10
-"""How long after a scan a group that seems up to date omits further scans."""
-SMALL_TOPIC = 100
-"""A topic with at most this many messages is always scanned."""
-HISTORY_TIME_SHARE = 0.25
-"""The share of the time left in which a count in the history has to end."""
-REPLAY_MAX = 1000
-"""If the counter reports more missed messages, they are not downloaded to look for others."""
-PROBES = 12
-"""The number of revisions at which one request looks for messages that have all been deleted."""
-_COUNTED = re.compile(r"-0[0-9a-f]{7}\Z")
-"""Matches the key of a message that was counted. Earlier releases do not pad the last number."""
-_UNCOUNTED = "a reader of %r may have skipped uncounted messages after position %d; %s"
+_POSITION = attrgetter("create_revision")
+_BEGAN = re.compile(r"/([0-9a-f]{16})-[^/]*\Z")
 
 
 class Unread(NamedTuple):
@@ -57,8 +42,43 @@ class Unread(NamedTuple):
     """If messages were skipped and `page` is empty, continue after the revision of `page`."""
 
 
-def _is_counted(message: KeyValue[bytes]) -> bool:
-    return bool(_COUNTED.search(message.key))
+class _Pass:
+    """The listed keys of the messages after the position `start`, up to `revision`."""
+
+    def __init__(self, start: int, revision: int) -> None:
+        self.start = start
+        self.revision = revision
+        self.keys: list[KeyValue[bytes]] = []
+        """The listed keys in the order of their positions."""
+        self.horizon = start
+        """All messages up to this position are listed."""
+        self.next_key = ""
+        self.unlisted = 0
+        """The number of keys after the last page."""
+
+    def add(self, page: Page[bytes]) -> None:
+        """Add the next page in key order."""
+        self.keys += [pair for pair in page if self.start < pair.create_revision <= self.revision]
+        self.keys.sort(key=_POSITION)
+        self.unlisted = page.count - len(page)
+        if not page.more:
+            self.horizon = self.revision
+            return
+        last = page[-1]
+        self.next_key = last.key + "\0"
+        # A key that was copied from another cluster says nothing about positions in this cluster.
+        if (found := _BEGAN.search(last.key)) and int(found[1], 16) < last.create_revision:
+            self.horizon = min(int(found[1], 16), self.revision)
+
+    def advance(self, position: int) -> None:
+        """Forget the keys up to `position`."""
+        del self.keys[: bisect_right(self.keys, position, key=_POSITION)]
+        self.start = position
+
+    @property
+    def ready(self) -> int:
+        """The number of keys before which no unlisted message can belong."""
+        return bisect_right(self.keys, self.horizon, key=_POSITION)
 
 
 class MessageReader:
@@ -67,14 +87,9 @@ class MessageReader:
     With a deadline of None, each request has the client's timeout.
     """
 
-    def __init__(self, context: RecipeContext[Any], log: MessageLog) -> None:
-        self._context = context
+    def __init__(self, log: MessageLog) -> None:
         self._log = log
-        self._ahead: list[KeyValue[bytes]] = []
-        """The keys from the last scan, in the order of their positions."""
-        self._downloaded = 0
-        self._scan_at = -inf
-        self._probed = 0
+        self._pass: _Pass | None = None
 
     async def read(
         self, position: int, passed: int | None, limit: int, until: float | None
@@ -98,29 +113,22 @@ class MessageReader:
         until: float | None,
         known: Published | None = None,
     ) -> Unread:
-        """Like `read`, without the values. Keys from an earlier scan have a page at revision 0.
+        """Like `read`, without the values. The later pages of a pass have the revision 0.
 
         A caller that has just read the counter passes it as `known`. Raises Compacted.
         """
-        index = bisect_right(self._ahead, position, key=lambda pair: pair.create_revision)
-        if index and (keys := self._ahead[index : index + limit]):
-            return Unread(Page(keys, revision=0, count=0, more=True), passed, 0)
+        # A caller that has not advanced has discarded the last result, with its count of skipped
+        # messages. A caller beyond the horizon was overtaken by other consumers.
+        if (current := self._pass) and current.start < position <= current.horizon:
+            current.advance(position)
+            await self._list(current, limit, 0, until)
+            if keys := current.keys[: min(limit, current.ready)]:
+                return Unread(Page(keys, revision=0, count=0, more=True), passed, 0)
+        self._pass = None
         known = known if known and known.revision >= position else None
-        if known and await self._seems_up_to_date(position, passed, known, until):
-            return Unread(Page([], revision=known.revision, count=0, more=False), passed, 0)
-        return await self._scan(position, passed, limit, until, known)
+        return await self._begin(position, passed, limit, until, known)
 
-    async def _seems_up_to_date(
-        self, position: int, passed: int | None, known: Published, until: float | None
-    ) -> bool:
-        """Return whether neither the counter nor the newest keys show an unread message."""
-        if passed is None or passed != known.messages or self._context.io.now() >= self._scan_at:
-            return False
-        start, end = f"{self._log.prefix}{position:016x}", self._log.prefix[:-1] + "0"
-        newest = Get(start=start, end=end, min_create_revision=position + 1, keys_only=True)
-        return not await self._log.page(replace(newest, limit=1), until)
-
-    async def _scan(
+    async def _begin(
         self,
         position: int,
         passed: int | None,
@@ -128,39 +136,38 @@ class MessageReader:
         until: float | None,
         known: Published | None,
     ) -> Unread:
-        log, size = self._log, max(min(SCAN_GROWTH * self._downloaded, SCAN_KEYS_MAX), limit)
-        self._downloaded = 0  # A scan that times out is retried with the smallest size.
-        revision = known.revision if known else 0
-        wanted = replace(log.following(position - 1, size + 1), keys_only=True, revision=revision)
-        scan = await log.page(wanted, until)
-        if known:  # A response has the current revision, whichever revision was read.
-            scan = Page(list(scan), revision=known.revision, count=scan.count, more=scan.more)
-        keys = [pair for pair in scan if pair.create_revision > position]
-        published = known.messages if known else await log.published(scan.revision, until)
+        log = self._log
+        first = await self._page(log.key_at(position), limit, known.revision if known else 0, until)
+        # A response has the current revision, whichever revision was read.
+        revision = known.revision if known else first.revision
+        if known and known.messages and known.messages == passed and not first:
+            return Unread(Page([], revision=revision, count=0, more=False), passed, 0)
+        new = _Pass(position, revision)
+        if position:
+            new.keys += await log.slow_publishes(position, revision, until)
+        new.add(first)
+        await self._list(new, limit, revision, until)
+        published = known.messages if known else await log.published(revision, until)
         now_passed, skipped = None, 0
         if published is not None and passed is not None:
-            # `count` includes earlier messages. They are deleted first, so it is exact when the
-            # reader has fallen behind the retention. The last page reveals any other deletions.
-            now_passed = max(published - scan.count, passed) if scan.more else published - len(keys)
+            now_passed = published - len(new.keys) - new.unlisted
             skipped = max(now_passed - passed, 0) if published else 0
-        is_retained = len(keys) < (len(scan) if scan.more else scan.count)
-        has_counter = published and passed is not None
-        is_counted = all(has_counter and _is_counted(pair) for pair in keys)
-        if position and not is_retained and not (is_counted and skipped > REPLAY_MAX):
-            found, is_complete = await self._deleted_before(scan, position, until)
-            skipped = max(skipped, found)
-            if not is_complete and not is_counted:
-                LOGGER.error(_UNCOUNTED, log.name, position, ADVICE)
-        # The key beyond `size` would later make a page of its own.
-        self._ahead = keys[:size] if scan.more else keys
-        needs_scans = scan.count <= SMALL_TOPIC or not all(map(_is_counted, scan))
-        self._scan_at = -inf if needs_scans else self._context.io.now() + SCAN_S
-        more = scan.more or len(keys) > limit
-        page = Page(keys[:limit], revision=scan.revision, count=scan.count, more=more)
-        return Unread(page, now_passed, skipped)
+        self._pass = new
+        keys, more = new.keys[:limit], len(new.keys) > limit or new.horizon < revision
+        return Unread(Page(keys, revision=revision, count=0, more=more), now_passed, skipped)
 
-    def _deadline(self, until: float | None) -> float:
-        return min(inf if until is None else until, self._context.deadline(None))
+    async def _list(self, current: _Pass, limit: int, revision: int, until: float | None) -> None:
+        """List keys until `limit` of them are ready, or the pass is complete."""
+        while current.ready < limit and current.horizon < current.revision:
+            current.add(await self._page(current.next_key, limit, revision, until))
+
+    async def _page(
+        self, start: str, limit: int, revision: int, until: float | None
+    ) -> Page[bytes]:
+        """The last keys of a page are beyond the horizon, so read more than `limit` keys."""
+        log = self._log
+        wanted = Get(start=start, end=log.end, keys_only=True, limit=2 * limit, revision=revision)
+        return await log.page(wanted, until)
 
     async def values(
         self, keys: list[KeyValue[bytes]], revision: int, until: float | None
@@ -180,80 +187,6 @@ class MessageReader:
         )
         page = await self._log.page(wanted, until)
         if revision or [pair.key for pair in page] == [pair.key for pair in keys]:
-            self._downloaded += len(keys)
             return page
-        self._ahead, self._downloaded = [], 0  # Messages are deleted faster than they are read.
+        self._pass = None  # Messages are deleted faster than they are read.
         return Page([], revision=page.revision, count=0, more=True)
-
-    async def _retains(self, position: int, revision: int, until: float | None) -> bool:
-        """Return whether a message up to `position` is retained. Older ones are deleted first."""
-        first = Get(prefix=self._log.prefix, keys_only=True, limit=1, revision=revision)
-        return any(pair.create_revision <= position for pair in await self._log.page(first, until))
-
-    async def _deleted_before(
-        self, scan: Page[bytes], position: int, until: float | None
-    ) -> tuple[int, bool]:
-        """Count the messages between `position` and `scan` in the store's history. Also return
-        whether the count is complete."""
-        if not scan:
-            if not (last := await self._last_deleted(position, scan.revision, until)):
-                return 0, True
-            earlier, is_complete = await self._replay(position + 1, last, until)
-            return earlier + 1, is_complete
-        if scan.more and await self._retains(position, scan.revision, until):
-            return 0, True
-        return await self._replay(position + 1, scan[0].create_revision, until)
-
-    async def _last_deleted(self, position: int, revision: int, until: float | None) -> int:
-        """Return the last position after `position` in a topic that is empty at `revision`, or 0.
-
-        A replay needs a message at which it ends. If the probes find none, the next one serves.
-        """
-        start, last = max(position, self._probed), 0
-        with suppress(e.Compacted, e.InvalidArgument):
-            while (width := revision - start - 2) >= 0:
-                probes = sorted({start + 1 + width * n // (PROBES - 1) for n in range(PROBES)})
-                if not (found := await self._probe(max(position, last), probes, until)):
-                    break
-                start = last = found
-        self._probed = 0 if last else revision
-        return last
-
-    async def _probe(self, position: int, revisions: list[int], until: float | None) -> int:
-        """Return the newest position at the last of `revisions` that has a message after
-        `position`, or 0. The transaction only counts (see `context`)."""
-        log, context = self._log, self._context
-        counting = Txn([], [Get(prefix=log.prefix, count_only=True, revision=x) for x in revisions])
-        counts = (await context.send(txn.transaction(context.raw, counting), until)).responses
-        newest, older = replace(log.following(position, 1), keys_only=True, descending=True), 0
-        for revision, retained in zip(reversed(revisions), reversed(counts), strict=True):
-            # The messages up to `position` that a later revision has are in this revision too.
-            if retained.count > older:
-                if page := await log.page(replace(newest, revision=revision), until):
-                    return page[0].create_revision
-                older = retained.count
-        return 0
-
-    async def _replay(self, start: int, end: int, until: float | None) -> tuple[int, bool]:
-        """Count the messages from the revision `start` to just before the message at `end`.
-
-        Counting stops early on a slow link, where the read would otherwise time out on every retry.
-        """
-        context, count, now = self._context, 0, self._context.io.now
-        if start >= end:
-            return 0, True
-        stop_at = now() + (self._deadline(until) - now()) * HISTORY_TIME_SHARE
-        watch = context.client.watch(prefix=self._log.prefix, revision=start, only="put")
-        try:
-            while (left := stop_at - now()) > 0 and (event := await watch.next(left)):
-                if event.revision >= end:
-                    return count, True
-                count += event.kv.version == 1
-        except e.Compacted as error:
-            if error.revision > start:
-                count += (await self._replay(error.revision, end, until))[0]
-        except e.ResourceExhausted:  # The user has reached the limit on watches.
-            pass
-        finally:
-            watch.cancel()
-        return count, False

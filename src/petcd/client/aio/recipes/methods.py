@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Callable
+from math import inf
 from typing import Any, overload
 
 from petcd.client.codecs import Codec, to_bytes
@@ -514,8 +515,9 @@ class Recipes[V]:
         name: str,
         *,
         ttl: Duration = 10,
-        max_messages: int = 10_000,
-        max_age: Duration = WEEK_S,
+        capacity: int | None = None,
+        max_messages: int | None = None,
+        max_age: Duration | None = None,
         codec: None = None,
     ) -> Topic[V]: ...
 
@@ -525,8 +527,9 @@ class Recipes[V]:
         name: str,
         *,
         ttl: Duration = 10,
-        max_messages: int = 10_000,
-        max_age: Duration = WEEK_S,
+        capacity: int | None = None,
+        max_messages: int | None = None,
+        max_age: Duration | None = None,
         codec: Codec[W],
     ) -> Topic[W]: ...
 
@@ -535,8 +538,9 @@ class Recipes[V]:
         name: str,
         *,
         ttl: Duration = 10,
-        max_messages: int = 10_000,
-        max_age: Duration = WEEK_S,
+        capacity: int | None = None,
+        max_messages: int | None = None,
+        max_age: Duration | None = None,
         codec: Codec[Any] | None = None,
     ) -> Topic[Any]:
         """Create a publish/subscribe topic that retains its messages.
@@ -548,10 +552,13 @@ class Recipes[V]:
             name: The topic's name. Store no other keys under `name/`.
             ttl: Lease TTL in seconds. If a consumer in a group dies, its unacknowledged messages
                 are redelivered after this long.
-            max_messages: The number of messages to retain. Each publisher deletes the oldest
-                messages beyond its own limit, so all publishers must pass the same number.
-            max_age: Seconds after which a message is deleted, one week by default. The deletion
-                may happen up to 10% of `max_age` late.
+            capacity: About how many messages to retain, by default 10,000. An older message is
+                deleted once all consumer groups have read it, and `publish` is rejected while a
+                group has this many unread messages. All publishers must pass the same limit.
+            max_messages: Replaces `capacity` with a limit that deletes the oldest messages even if
+                a group has not read them, and never rejects a publish.
+            max_age: Seconds after which a message is deleted even if a group has not finished it.
+                The deletion may happen up to 10% of `max_age` late. `None` sets no limit.
             codec: Converts the messages' values. `None` uses the client's codec.
 
         Returns:
@@ -559,7 +566,7 @@ class Recipes[V]:
             to deduplicate retried publishes.
 
         Raises:
-            InvalidArgument: `max_messages` or `max_age` is less than 1.
+            InvalidArgument: A limit is less than 1, or both `capacity` and `max_messages` are set.
 
         Example:
             ```python
@@ -573,8 +580,9 @@ class Recipes[V]:
             self._recipe_context().using(codec),
             name,
             ttl=to_seconds(ttl),
+            capacity=capacity,
             max_messages=max_messages,
-            max_age=to_seconds(max_age),
+            max_age=inf if max_age is None else to_seconds(max_age),
         )
 
 

@@ -1,8 +1,8 @@
-"""Writes the messages of a topic, and deletes those beyond its limit.
+"""Writes the messages of a topic.
 
 A position is a revision, so each message needs its own transaction. Concurrent publishes send their
 transactions at the same time, which lets the server commit them together. They share the read that
-precedes a publish and the trimming that follows it.
+precedes a publish and the trimming that follows it (see `retention`).
 
 `petcd.client.blocking.recipes.publisher` is generated from this file.
 """
@@ -16,14 +16,16 @@ from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.key_count import Bound, KeyCount
 from petcd.client.aio.recipes.message_log import MessageLog
+from petcd.client.aio.recipes.retention import Limit, Retention
 from petcd.client.aio.recipes.writer import WriterPool
 from petcd.client.logger import LOGGER
-from petcd.client.requests import kv
 from petcd.client.transactions import Get, Put, Txn
 
-SPARE_SHARE = 0.02
-"""A publisher does not delete old messages on every publish. It waits until the topic has more than
-`max_messages` * (1 + `SPARE_SHARE`) messages."""
+LARGE_BYTES = 8192
+"""A message of this size may be near the member's limit on requests."""
+PADDING_BYTES, PADDING_NAMES = 4096, 12
+"""A group's copy of a message needs a larger request than the publish: it has 12 keys with the
+names of the topic and the group. The padding leaves room for a group name of 200 bytes."""
 
 
 class Publisher:
@@ -35,63 +37,52 @@ class Publisher:
         log: MessageLog,
         *,
         ttl: float,
-        max_messages: int,
+        limit: Limit,
         max_age: float,
     ) -> None:
         self.writers = WriterPool(context, log.name, ttl)
-        self._context = context
-        self._prefix = log.prefix
+        self._log = log
         self._counting = Put(log.counter, b"")
-        self._messages_max = max_messages
-        self._trim_above = max_messages * (1 + SPARE_SHARE)
+        padding_bytes = PADDING_BYTES + PADDING_NAMES * len(context.raw.key(log.name))
+        self._padding = Get(log.counter + "-" * padding_bytes)
+        self._retention = Retention(context, log, limit)
         self._age_s = max_age
         self._numbers = count(1)
         self._count = KeyCount(context, log.prefix, 1)
-        self._reads = context.batcher(log.name, "publish", max_messages, max_age)
-        self._trims = context.batcher(log.name, "trim", max_messages)
+        self._reads = context.batcher(log.name, "publish", limit, max_age)
+        self._trims = context.batcher(log.name, "trim", limit)
 
     async def publish(self, data: bytes, until: float) -> int:
         """Write a message, and return its position. Raises ClientError."""
         before: Bound = await self._reads.run(self._prepare, None, until)
         number = next(self._numbers)
+        # The member must reject a message that would block every group. This read only adds bytes.
+        padding = [self._padding] if len(data) >= LARGE_BYTES else []
 
         def publishing(age: int, lease: AsyncLease) -> Txn:
-            start = f"{self._prefix}{before.revision:016x}-{lease.id:x}"
-            # The counter does not fit `--max-txn-ops=2`. The key then has no padded number at its
-            # end, so `message_reader` counts the message in the store's history instead.
+            key = f"{self._log.key_at(before.revision)}-{lease.id:x}-{number:08x}"
+            # The counter does not fit `--max-txn-ops=2`. Readers of release 0.7.0 recognize an
+            # uncounted message by the end of its key.
             if writer.has_low_limit:
-                return Txn([], [Put(f"{start}-{number:08x}-0", data, lease=age)])
-            return Txn([], [Put(f"{start}-{number:08x}", data, lease=age), self._counting])
+                return Txn([], [Put(f"{key}-0", data, lease=age)], padding)
+            return Txn([], [Put(key, data, lease=age), self._counting], padding)
 
         with self.writers.borrow() as writer:
             written = await writer.write_expiring(publishing, self._age_s, until)
         assert written is not None
-        if before.keys + written.revision - before.revision > self._trim_above:
+        if before.keys + written.revision - before.revision > self._retention.trim_above:
             try:
                 with suppress(*e.TRANSIENT, e.ClientClosed):  # The next publish tries again.
-                    await self._trims.run(self._trim, None, until)
+                    await self._trims.run(self._retention.trim, None, until)
             except e.ClientError as error:
-                LOGGER.warning("cannot delete the oldest keys of %r: %s", self._prefix, error)
+                LOGGER.warning("cannot delete the oldest keys of %r: %s", self._log.prefix, error)
         return written.revision
 
-    async def _prepare(self, calls: list[None], until: float) -> list[Bound]:
+    async def _prepare(self, calls: list[None], until: float) -> list[Bound | e.ClientError]:
         """Read a revision from after the start of `calls`, so that keys sort by age."""
-        before = await self._count.read(self._trim_above - 1, until)
+        before = await self._count.read(self._retention.trim_above - 1, until)
+        if reason := await self._retention.rejection(before, until):
+            call = f"publish to {self._log.name!r}"
+            return [e.ResourceExhausted(reason).during(call) for _ in calls]
         await self.writers.owner.expiry_lease(self._age_s, until)  # One grant serves all calls.
         return [before] * len(calls)
-
-    async def _trim(self, calls: list[None], until: float) -> list[None]:
-        """Delete the oldest messages, down to `max_messages`, if the topic is over its limit."""
-        context = self._context
-        counting = Get(prefix=self._prefix, limit=1, keys_only=True)
-        oldest = await context.send(kv.page(context.raw, counting), until)
-        if oldest.count <= self._trim_above:
-            return calls
-        if (extra := int(oldest.count - self._messages_max)) > 1:
-            wanted = Get(prefix=self._prefix, limit=extra, keys_only=True)
-            oldest = await context.send(kv.page(context.raw, wanted), until)
-        # Another publisher may have deleted old messages in the meantime.
-        if (extra := min(int(oldest.count - self._messages_max), len(oldest))) > 0:
-            end, left = oldest[extra - 1].key + "\0", until - context.io.now()
-            await context.client.delete(start=self._prefix, end=end, timeout=left)
-        return calls

@@ -6,8 +6,8 @@ One transaction adds the jobs and advances the group's position, so each message
 Before it downloads messages, a consumer announces the copy, and the others wait. An announcement
 only saves downloads, so another consumer may take it over at any time.
 
-The jobs of all consumers share their expiry leases. `GROUP/writers/expiry/TTL/LEASE` is attached to
-each of these leases.
+With a `max_age`, the jobs of all consumers share their expiry leases.
+`GROUP/writers/expiry/TTL/LEASE` is attached to each of these leases.
 """
 
 from contextlib import suppress
@@ -58,7 +58,7 @@ class Copier:
         self._keys = keys
         self._writers = writers
         self._age_s = max_age
-        self._reader = MessageReader(context, log)
+        self._reader = MessageReader(log)
         self._busy = context.io.lock()
         self._announced = 0
         """The revision of this consumer's last announcement."""
@@ -227,6 +227,8 @@ class Copier:
 
     def _expiry_lease(self, until: float) -> int:
         """Return a lease that lasts at least `max_age`. Reuse the group's newest one if it does."""
+        if self._age_s == inf:
+            return 0
         context, now = self._context, self._context.io.lease_time()
         if now < self._lease_until:
             return self._lease

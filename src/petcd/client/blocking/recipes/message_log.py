@@ -4,8 +4,8 @@
 
 Each publish rewrites the key `NAME/writers/published`, whose version therefore counts the messages.
 A reader knows how many of them it has passed. The others are either retained after its position, or
-were deleted unread. A role from before 0.6.0 may not cover the counter. The published and passed
-counts are then None.
+were deleted unread. If a reader's role does not cover the counter, the published and passed counts
+are None.
 """
 
 from contextlib import suppress
@@ -61,21 +61,21 @@ class MessageLog:
     def __init__(self, context: RecipeContext[Any], name: str) -> None:
         self.name = name
         self.prefix = f"{name}/messages/"
+        self.end = f"{name}/messages0"
         self.counter = f"{name}/writers/published"
+        self.new_groups = f"{name}/writers/groups"
+        """The key that each new group rewrites (see `group_list`)."""
         self._context = context
 
-    def after(self, position: int, limit: int, until: float | None) -> Page[bytes]:
-        """Read up to `limit` messages after `position`."""
-        return self.page(self.following(position, limit), until)
+    def key_at(self, revision: int) -> str:
+        """Return the start of the keys whose publishes began at `revision`."""
+        return f"{self.prefix}{revision:016x}"
 
-    def following(self, position: int, limit: int) -> Get:
-        """Return the read of up to `limit` messages after `position`."""
-        return Get(
-            prefix=self.prefix,
-            min_create_revision=position + 1,
-            sort="create_revision",
-            limit=limit,
-        )
+    def slow_publishes(self, position: int, revision: int, until: float | None) -> Page[bytes]:
+        """List the messages after `position` whose publishes began before it."""
+        before = Get(start=self.prefix, end=self.key_at(position), revision=revision)
+        wanted = replace(before, min_create_revision=position + 1, keys_only=True)
+        return self.page(wanted, until)
 
     def published(self, revision: int, until: float | None) -> int | None:
         """Return the number of messages published up to `revision`. Raises Compacted."""
@@ -120,10 +120,8 @@ class MessageLog:
         A count ignores filters. Keys sort almost by position, so count by key, and list only the
         messages on the wrong side.
         """
-        middle, keys = f"{self.prefix}{position:016x}", Get(keys_only=True, revision=revision)
-        before = replace(keys, start=self.prefix, end=middle)
-        after = replace(keys, start=middle, end=self.prefix[:-1] + "0")
-        late = self.page(replace(before, min_create_revision=position + 1), until)
+        late = self.slow_publishes(position, revision, until)
+        after = Get(start=self.key_at(position), end=self.end, keys_only=True, revision=revision)
         early = self.page(replace(after, max_create_revision=position or 1), until)
         return early.count - len(early) + len(late)
 

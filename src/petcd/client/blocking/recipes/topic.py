@@ -7,7 +7,7 @@
     NAME/groups/GROUP/...        a consumer group (see `group`)
 
 A message's position is the create revision of its key, so positions increase and all subscribers
-see the same order. Deletions are batched, so a topic can keep 2% more than `max_messages`.
+see the same order. `retention` deletes the oldest messages.
 """
 
 from collections.abc import Callable, Iterator
@@ -21,13 +21,15 @@ from petcd.client.blocking.items import guard_block, guarded_exit
 from petcd.client.blocking.lifecycle import Stateful
 from petcd.client.blocking.recipes.context import RecipeContext, check_limits, check_name
 from petcd.client.blocking.recipes.group import Group as Group
+from petcd.client.blocking.recipes.group_list import GroupList
 from petcd.client.blocking.recipes.message_log import MessageLog, Start, advanced, report_skipped
 from petcd.client.blocking.recipes.message_reader import MessageReader
 from petcd.client.blocking.recipes.publisher import Publisher
+from petcd.client.blocking.recipes.retention import limit_of
 from petcd.client.blocking.recipes.waiting import Wait, WaitOver, Waits
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.logger import LOGGER
-from petcd.client.results import KeyValue, Page
+from petcd.client.results import KeyValue
 lazy from petcd.client.blocking.lifecycle import Status
 
 PAGE_MESSAGES = 500
@@ -72,23 +74,30 @@ class Topic[V](Stateful):
     """A publish/subscribe topic, returned by `client.topic`. Tasks or threads may share it."""
 
     def __init__(
-        self, context: RecipeContext[V], name: str, *, ttl: float, max_messages: int, max_age: float
+        self,
+        context: RecipeContext[V],
+        name: str,
+        *,
+        ttl: float,
+        capacity: int | None,
+        max_messages: int | None,
+        max_age: float,
     ) -> None:
         check_name(name)
-        check_limits(max_messages=max_messages, max_age=max_age)
+        check_limits(max_age=max_age)
+        limit = limit_of(capacity=capacity, max_messages=max_messages)
         self._context = context
         self._name = name
         self._ttl = ttl
-        self._messages_max = max_messages
+        self._messages_max = limit.messages
         self._age_s = max_age
         if not name:  # `publish` would delete the oldest keys with the prefix /messages/.
             raise e.invalid("the name of a topic cannot be empty")
         self._log = MessageLog(context, name)
         self.messages = self._log.prefix
         """The key prefix of the topic's messages."""
-        self._publisher = Publisher(
-            context, self._log, ttl=ttl, max_messages=max_messages, max_age=max_age
-        )
+        self._publisher = Publisher(context, self._log, ttl=ttl, limit=limit, max_age=max_age)
+        self._groups = GroupList(context, self._log)
         self._subscriptions = Waits(context)
         self._closes = 0
         self._idle: Status = "starting", None
@@ -111,6 +120,7 @@ class Topic[V](Stateful):
             The message's position.
 
         Raises:
+            ResourceExhausted: A consumer group has `capacity` unread messages. The error names it.
             OutcomeUnknown: The write could not be confirmed in time. It may have been applied.
         """
         until = self._context.deadline(timeout)
@@ -145,7 +155,7 @@ class Topic[V](Stateful):
             if closes != self._closes:  # The topic was closed before the first read.
                 return
             after = reached = wait.retry(start.position)
-            passed, skipped, reader = None, 0, MessageReader(self._context, self._log)
+            passed, skipped, reader = None, 0, MessageReader(self._log)
             while True:
                 try:
                     if passed is None:
@@ -183,10 +193,6 @@ class Topic[V](Stateful):
         finally:
             self._subscriptions.remove(wait)
 
-    def behind(self, position: int, limit: int, until: float | None = None) -> Page[bytes]:
-        """Read up to `limit` undecoded messages after `position`. For internal use."""
-        return self._log.after(position, limit, until)
-
     def group(
         self, name: str, *, after: int | None = None, attempts: int = 5, retry_delay: Duration = 2
     ) -> Group[V]:
@@ -223,6 +229,23 @@ class Topic[V](Stateful):
             max_age=self._age_s,
             retry_delay=to_seconds(retry_delay),
         ).feed_from(self, after)
+
+    def groups(self) -> list[str]:
+        """Return the sorted names of the topic's consumer groups."""
+        return sorted((self._groups.read(None)).positions)
+
+    def delete_group(self, name: str) -> bool:
+        """Delete a consumer group with its unfinished and dead jobs. The topic keeps its messages.
+
+        Stop the group's consumers first, because a running consumer creates the group again.
+
+        Args:
+            name: The group's name.
+
+        Returns:
+            Whether the group existed.
+        """
+        return self._groups.delete(name, self._context.deadline(None))
 
     def close(self) -> None:
         """End this object's subscriptions, and revoke the lease that it uses to deduplicate
