@@ -41,7 +41,10 @@ class Package:
         self._content = read(path)
         kinds = [kind for kind, magic in _MAGIC.items() if self._content.startswith(magic)]
         if not kinds:
-            raise ToolError(f"{path} is neither a .deb nor an .rpm package")
+            raise ToolError(
+                f"{path} is neither a .deb nor an .rpm package. To use petcd's .tar.gz, install "
+                "it on each host as the manual's page on packages describes, and omit --package"
+            )
         self._kind = kinds[0]
         self._version = ""
         self._lock = threading.Lock()

@@ -1,5 +1,6 @@
 """The package scripts, with the real dpkg and apt-get on a database of their own."""
 
+import gzip
 import subprocess
 from pathlib import Path
 
@@ -124,6 +125,12 @@ def test_an_upgrade_may_overwrite_petcd_s_own_commands(host: Host) -> None:
     package = host.package(file="usr/bin/env", Version="2.0-1")
     package.check(LOGIN)
     assert package.compare(LOGIN) == ("1.0-1", "2.0-1", False)
+
+
+def test_an_archive_is_refused_with_advice(tmp_path: Path) -> None:
+    (tmp_path / "petcd.tar.gz").write_bytes(gzip.compress(b""))
+    with pytest.raises(ToolError, match=r"install it on each host .* omit --package"):
+        Package(str(tmp_path / "petcd.tar.gz"))
 
 
 def test_a_held_package_is_refused(host: Host) -> None:
