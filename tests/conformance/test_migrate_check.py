@@ -85,7 +85,7 @@ def test_a_healthy_cluster_gets_its_steps_and_a_stopped_member_blocks(series: st
         assert out.count("$ petcd server --take-over") == 3 and "ETCDCTL_USER=root" in out
         for flag in ("--auto-compaction-retention", "--enable-v2=false", "--console=false"):
             assert flag in out
-        assert "a role named guest" in out and "remove --take-over, --join" in out
+        assert "remove --take-over, --join" in out
         assert f"Rollback to etcd {series}" in out
         assert all(f"member remove {member_id} " in out for member_id in ids)
         for fact in ("the same hash", "enabled; users", "and 1 keys", "the migration needs up to"):

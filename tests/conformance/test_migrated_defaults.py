@@ -1,4 +1,4 @@
-"""A cluster that is migrated from a real etcd keeps its `guest` role closed, by every method.
+"""A cluster that is migrated from a real etcd opens no access to keys, by any method.
 
 `tests/unit/server/test_migrated_compaction.py` covers compaction, which needs a simulated clock.
 """
@@ -6,6 +6,7 @@
 import asyncio
 import io
 import shutil
+import subprocess
 import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -133,3 +134,15 @@ def restore(member: Server, snapshot: Path) -> Server:
         f"--initial-advertise-peer-urls={member.peer_url}",
     )
     return start_petcd(member)
+
+
+def test_a_take_over_keeps_the_keys_from_http_clients_if_etcd_has(new: New) -> None:
+    member = start_etcd(new(etcd_kind("3.5"), "a"), "--enable-grpc-gateway=false", "--enable-v2")
+    member.kill()
+    member.kind, member.flags = "petcd", (*member.flags, "--take-over")
+    rejected = subprocess.run(member.command(), capture_output=True, text=True, timeout=120)
+    assert rejected.returncode and "remove --enable-v2" in rejected.stderr
+    assert not (member.folder / "data" / "member.etcd").exists()
+    member.flags = tuple(flag for flag in member.flags if flag != "--enable-v2")
+    assert status(start_petcd(member), "/price", **ROOT) == 404
+    assert status(start_petcd(member, "--enable-v2"), "/price", **ROOT) == 200

@@ -1,4 +1,4 @@
-"""v2 access control returns the same responses on petcd and on etcd."""
+"""v2 access control returns the same responses on etcd and with --v2-guest-access."""
 
 import contextlib
 import re
@@ -19,14 +19,16 @@ from tests.support.comparison.v2_calls import Call, Player, Reply
 
 pytestmark = pytest.mark.real_etcd
 
+FLAGS = ("--enable-v2", "--bcrypt-cost=4")
+
 
 @pytest.fixture
 def players() -> Iterator[list[Player]]:
     """petcd and etcd."""
     with contextlib.ExitStack() as stack:
         peers = [
-            stack.enter_context(contextlib.closing(start(kind, "--enable-v2", "--bcrypt-cost=4")))
-            for kind in ("petcd", "etcd")
+            stack.enter_context(contextlib.closing(start(kind, *FLAGS, *more)))
+            for kind, more in (("petcd", ["--v2-guest-access"]), ("etcd", []))
         ]
         yield [Player(peer.server.port) for peer in peers]
 

@@ -30,7 +30,10 @@ from tests.support.comparison.v2_calls import Player, put
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 
-FLAGS = ("--enable-v2=true", "--bcrypt-cost=4")
+FLAGS = {
+    "etcd": ("--enable-v2=true", "--bcrypt-cost=4"),
+    "petcd": ("--v2-guest-access", "--bcrypt-cost=4"),
+}
 COMBINATIONS = [("petcd", "etcd"), ("etcd", "petcd"), ("petcd", "petcd")]
 IDS = ["our-etcdctl-at-etcd", "etcdctl-at-petcd", "our-etcdctl-at-petcd"]
 HELP_TOPICS = (
@@ -104,7 +107,9 @@ def runs() -> Iterator[dict[tuple[str, str], Run]]:
     """A server of its own for each combination of etcdctl and server."""
     with contextlib.ExitStack() as stack:
         yield {
-            (ctl, kind): Run(ctl, stack.enter_context(contextlib.closing(start(kind, *FLAGS))))
+            (ctl, kind): Run(
+                ctl, stack.enter_context(contextlib.closing(start(kind, *FLAGS[kind])))
+            )
             for ctl, kind in [("etcd", "etcd"), *COMBINATIONS]
         }
 

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 
 from petcd.api.console.routes import PublicRoutes
 from petcd.api.errors import status_of
-from petcd.api.http import Facts, HttpEndpoints, Origins
+from petcd.api.http import STATE_PATH, Facts, HttpEndpoints, Origins, send_text
 from petcd.api.json_gateway.origin_policy import OriginPolicy
 from petcd.base.memory_budget import MemoryBudget
 from petcd.base.scheduler import URGENT, Scheduler
@@ -27,6 +27,7 @@ from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState
 from petcd.server.observability.rejected_callers import RejectedCallers
 from petcd.server.process.listen_sockets import ClientPort, address_of
+from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.rejections import rejections
@@ -59,6 +60,7 @@ class ClientPorts:
         self._log = log
         self._metrics_urls = config.listen_metrics_urls
         self._client_urls = config.advertise_client_urls
+        self._needs_certificate = config.client_tls.requires_client_certificate()
         self._has_console = config.console and config.enable_grpc_gateway
         console = PublicRoutes(
             OriginPolicy(hosts=config.pages.hosts), report, can_log_in=partial(_can_log_in, state)
@@ -77,7 +79,7 @@ class ClientPorts:
             Router(), endpoints.handle, limits, scheduler=scheduler, memory=memory
         )
         self.metrics_listener = Listener(
-            Router(), endpoints.handle_non_client, scheduler=scheduler, priority=URGENT
+            Router(), self._serve_metrics_port, scheduler=scheduler, priority=URGENT
         )
         listener.holds_http2 = True
         listener.on_refused = self._log_refused_connections
@@ -128,6 +130,15 @@ class ClientPorts:
         reason = status_of(Stopped())[1]
         services.close(reason)
         await self.listener.stop(STOP_GRACE_S, reason)
+
+    def _serve_metrics_port(self, request: HttpRequest, respond: HttpResponder) -> None:
+        """Keep names, URLs and settings from callers that lack a required certificate."""
+        path, _, query = request.target.partition("?")
+        has_names = path == "/members" or (path == STATE_PATH and query)
+        if has_names and self._needs_certificate and not request.is_tls:
+            send_text(respond, 404, "404 page not found\n")
+        else:
+            self.endpoints.handle_non_client(request, respond)
 
     def _log_eviction(self, why: str, peer: str) -> None:
         self._log.warn("evicted a stalled client connection", remote_addr=peer, error=why)

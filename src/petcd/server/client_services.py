@@ -48,7 +48,7 @@ from petcd.server.audit.calls import audited
 from petcd.server.audit.http_requests import audit_http
 from petcd.server.engine import Engine
 from petcd.server.hosting.client_limits import transport_limits
-from petcd.server.login.guest_access import GuestAccess
+from petcd.server.login.guest_access import GuestWarning
 from petcd.server.metrics.chart_samples import start_sampling
 from petcd.server.metrics.overload_samples import tenant_families
 from petcd.server.metrics.registry import Metrics
@@ -124,11 +124,12 @@ class ClientServices:
         self.v2: Handler | None = None
         self.meter_v2: HttpHandler | None = None
         if config.enable_v2:
-            guests = GuestAccess(engine.member.applier, config.v2_guest_access, log)
-            v2 = self._v2_endpoints(guests)
+            v2 = self._v2_endpoints()
             self.v2 = v2.handle
             self.meter_v2 = None if sampler is None else V2Meter(sampler).begin
-            self.after_change += [v2.refresh, guests.log_change]
+            self.after_change.append(v2.refresh)
+            if config.v2_guest_access:
+                self.after_change.append(GuestWarning(engine.member.applier.users, log).log_change)
         self._tick()
         if sampler is not None:
             self._report_slow_callers(sampler)
@@ -160,14 +161,14 @@ class ClientServices:
         router.serve(rpcs.USAGE, Usage=self._storage.handler, Top=self.top.handler)
         return intercepted(router, self._interceptors)
 
-    def _v2_endpoints(self, guests: GuestAccess) -> V2Endpoints:
+    def _v2_endpoints(self) -> V2Endpoints:
         return V2Endpoints(
             host=self._engine.runtime,
             watchers=self._engine.watches.listeners.v2,
             listings=self._engine.watches.listeners.listings,
             clock_ns=self._engine.context.environment.wall_ns,
             appends=self._network,
-            allows_guests=guests.is_allowed,
+            allows_guests=self._config.v2_guest_access,
             tenants=self._tenants,
             with_certificates=self._config.client_tls.client_cert_auth,
         )

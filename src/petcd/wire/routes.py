@@ -28,6 +28,7 @@ class Access(Enum):
 
     OPEN = "anyone"
     IF_NO_AUTH = "anyone while authentication is disabled"  # otherwise the route does not exist
+    USER = "any user"  # with --v2-guest-access, anyone
     ROOT = "root"
     BY_KEY = "by key"  # the handler checks, and a write is checked again when it is applied
     BY_RPC = "by RPC"  # the handler only calls RPCs, which pass the interceptors
@@ -59,7 +60,7 @@ class Startup(Enum):
 
 
 CLIENT, GRPC, METRICS, PEER = Port
-OPEN, IF_NO_AUTH, ROOT, BY_KEY, BY_RPC, ANY_PEER, OWN_PEER = Access
+OPEN, IF_NO_AUTH, USER, ROOT, BY_KEY, BY_RPC, ANY_PEER, OWN_PEER = Access
 LIMITED, EXEMPT, RPC_LIMIT = RateLimit
 UNAUDITED, AUDITED, RPC_AUDIT = Audit
 EARLY, LATE = Startup
@@ -84,6 +85,7 @@ class Route:
         assert (access in (ANY_PEER, OWN_PEER)) == (PEER in self.ports), self
         checks_user = is_v2 or list(self.paths) == ["/petcd/exit"]
         assert access not in (ROOT, BY_KEY) or (checks_user and self.ports is CLIENT), self
+        assert access is not USER or is_v2, self
         assert access is not IF_NO_AUTH or self.ports is METRICS, self
         assert self.rate_limit is not LIMITED or access is BY_KEY, self
         assert (access is BY_RPC) == (self.rate_limit is RPC_LIMIT) == (self.audit is RPC_AUDIT)
@@ -153,11 +155,11 @@ V2_KEYS: Final = (
 )
 V2: Final = (
     *V2_KEYS,
-    Route(_MEMBERS, _GET, CLIENT, OPEN, EXEMPT, AUDITED, LATE),
+    Route(_MEMBERS, _GET, CLIENT, USER, EXEMPT, AUDITED, LATE),
     Route(_MEMBERS, ["POST", "DELETE", "PUT"], CLIENT, ROOT, EXEMPT, AUDITED, LATE),
-    Route(["/v2/machines"], ["GET", "HEAD"], CLIENT, OPEN, EXEMPT, AUDITED, LATE),
+    Route(["/v2/machines"], ["GET", "HEAD"], CLIENT, USER, EXEMPT, AUDITED, LATE),
     Route(["/v2/stats/self", "/v2/stats/leader", "/v2/stats/store"],
-        _GET, CLIENT, OPEN, EXEMPT, AUDITED, LATE),
+        _GET, CLIENT, USER, EXEMPT, AUDITED, LATE),
     Route(["/v2/auth/enable"], _GET, CLIENT, OPEN, EXEMPT, AUDITED, LATE),
     Route(["/v2/auth/enable"], ["PUT", "DELETE"], CLIENT, ROOT, EXEMPT, AUDITED, LATE),
     Route(["/v2/auth/users", "/v2/auth/users/", "/v2/auth/roles", "/v2/auth/roles/"],

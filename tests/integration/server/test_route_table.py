@@ -70,7 +70,6 @@ class Member:
             audit_log=str(self.audit_path),
             user_rate_limits={LIMITED: 1},
             enable_v2=True,
-            v2_guest_access=False,
         )
         self._member = self.running.server.engine.member
         self._connections: dict[tuple[Port, str], HTTPSConnection] = {}
@@ -179,6 +178,7 @@ def expected(port: Port, who: str, method: str, path: str) -> str:
         routes.OPEN: CALLERS,
         routes.ANY_PEER: CALLERS,
         routes.OWN_PEER: (PEER,),
+        routes.USER: (STRANGER, USER, ROOT, CERTIFICATE),
         routes.ROOT: (ROOT,),
         routes.BY_KEY: (USER, ROOT, CERTIFICATE),
         routes.BY_RPC: (USER, ROOT),  # a browser presents its certificate for any page

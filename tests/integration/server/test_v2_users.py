@@ -1,4 +1,4 @@
-"""The v2 API of a member with authentication enabled, as its clients see it."""
+"""The v2 API of a member with authentication and guest access, as its clients see it."""
 
 import base64
 import http.client
@@ -71,7 +71,8 @@ class Secured:
 
 @pytest.fixture
 def plain(start) -> Iterator[Secured]:
-    made = Secured(start(auth=replace(default_config("").auth, bcrypt_cost=4)))
+    auth = replace(default_config("").auth, bcrypt_cost=4)
+    made = Secured(start(auth=auth, v2_guest_access=True))
     yield made
     for connection in made.connections:
         connection.close()

@@ -27,10 +27,11 @@ _ROLES = {"GET": auth_roles.get, "PUT": auth_roles.put, "DELETE": auth_roles.del
 
 
 class AuthHandler:
-    """Handles requests under /v2/auth."""
+    """Handles requests under /v2/auth. `allows_guests` is the value of --v2-guest-access."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, allows_guests: bool) -> None:
         self._host = host
+        self._allows_guests = allows_guests
 
     def handle(
         self,
@@ -94,10 +95,9 @@ class AuthHandler:
     async def _enable(self, exchange: Exchange) -> None:
         """Enable authentication, unless a member's version is too old to support it.
 
-        To match v2 semantics, this method first grants the root role to the root user, and creates
-        a guest role with full access if there is no guest role. Clients without credentials have
-        the guest role's permissions, so they keep full access until an administrator changes that
-        role.
+        As in etcd's v2 API, this method first grants the root role to the root user. With
+        --v2-guest-access, it also creates a missing guest role with full access, so that clients
+        without credentials keep their access until an administrator changes that role.
         """
         try:
             await self._host.tasks.spawn(self._host.old_members.require_none())
@@ -107,7 +107,7 @@ class AuthHandler:
         root = users.user(ROOT)
         if root is not None and ROOT not in root.roles:
             changes.append(auth_users.grant(ROOT, ROOT))
-        if users.role(GUEST) is None:
+        if self._allows_guests and users.role(GUEST) is None:
             changes += auth_roles.guest_with_full_access()
         changes.append((log_fields.AUTH_ENABLE, a.AuthEnableRequest()))
         await exchange.carry_out(changes)

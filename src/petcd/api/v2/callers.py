@@ -3,7 +3,7 @@
     Authorization: Basic ...            the named user; the password is checked on every request,
                                         which is cheap once a valid password is cached
     no header, with --client-cert-auth  the user named by the CN of the client's certificate
-    no header                           anonymous, with the `guest` role's permissions, if any
+    no header                           denied, or with --v2-guest-access, the role `guest`
 
 A client certificate identifies only the process that opened the connection. The certificate is
 therefore ignored if a header shows that a proxy forwarded the request. It is also ignored on
@@ -25,7 +25,7 @@ from petcd.api.v2.errors import NO_CREDENTIALS
 from petcd.api.v2.responses import send_message
 from petcd.base.tracebacks import without_frames
 from petcd.core.auth import AuthError, Identity
-from petcd.core.auth.errors import LoginFailed, NotEnabled, OldRevision
+from petcd.core.auth.errors import LoginFailed, NotEnabled, OldRevision, UserNameEmpty
 from petcd.core.auth.identity import NOBODY
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
@@ -66,14 +66,16 @@ class V2Callers:
         else:
             proceed(NOBODY)
 
-    def admit_root(
+    def admit_user(
         self,
         request: HttpRequest,
         respond: HttpResponder,
         more: Sequence[Header],
         proceed: Callable[[Identity], None],
+        *,
+        needs_root: bool,
     ) -> None:
-        """Call `proceed` if the user has the root role, and send an error response otherwise."""
+        """Call `proceed` for any user, or only for the root role. Send an error to the others."""
 
         def reject(rejection: Exception) -> None:
             if isinstance(rejection, AuthError):
@@ -82,7 +84,10 @@ class V2Callers:
                 send_message(respond, 500, status_of(rejection)[1], more)
 
         def check(who: Identity) -> None:
-            self.users.check_root(who.user)
+            if needs_root:
+                self.users.check_root(who.user)
+            elif not who.user:
+                raise UserNameEmpty
 
         self.admit(request, respond, check, proceed, reject)
 

@@ -34,10 +34,10 @@ from petcd.base.go_text.json_strings import replace_surrogates
 from petcd.core.auth import Identity
 from petcd.core.auth.identity import NOBODY
 from petcd.core.member.v2 import paths
-from petcd.core.member.v2.access import V2Access, always
+from petcd.core.member.v2.access import V2Access
 from petcd.core.member.v2.watch import V2Watchers
 from petcd.transport.http import Header, HttpRequest, HttpResponder
-from petcd.wire.routes import ROOT, V2, Port, Route, RouteTable, allowed_methods, row_for
+from petcd.wire.routes import ROOT, USER, V2, Port, Route, RouteTable, allowed_methods, row_for
 
 PREFIX: Final = "/v2/"
 _TABLE: Final = RouteTable(Port.CLIENT, V2)
@@ -60,7 +60,7 @@ class V2Endpoints:
         appends: AppendStats | None = None,
         with_certificates: bool = False,
         tenants: TenantLimits | None = None,
-        allows_guests: Callable[[], bool] = always,
+        allows_guests: bool = True,
     ) -> None:
         """Create the handlers.
 
@@ -68,8 +68,9 @@ class V2Endpoints:
         returns Unix time in nanoseconds. `appends` provides statistics on Raft append messages, and
         is None if this member has no peers. `with_certificates` is the value of --client-cert-auth:
         if true, the CN of a client certificate identifies the user. `tenants` is None if no
-        tenant limits are configured. `allows_guests` returns whether the role `guest` applies.
+        tenant limits are configured. `allows_guests` is the value of --v2-guest-access.
         """
+        self._allows_guests = allows_guests
         self._callers = V2Callers(host, with_certificates)
         self._keys = KeysHandler(
             host=host,
@@ -81,7 +82,7 @@ class V2Endpoints:
             tenants=tenants,
         )
         self.refresh = PermissionChanges(host, self._keys.recheck_permissions).refresh
-        self._auth = AuthHandler(host)
+        self._auth = AuthHandler(host, allows_guests)
         self._members = MembersHandler(host)
         self._stats = StatsHandler(host, clock_ns, appends)
 
@@ -136,8 +137,9 @@ class V2Endpoints:
         proceed: Callable[[Identity], None],
     ) -> None:
         """Call `proceed` if the caller may use `route`, and send an error response otherwise."""
-        if route.access is ROOT:
-            self._callers.admit_root(request, respond, more, proceed)
+        needs_root = route.access is ROOT
+        if needs_root or (route.access is USER and not self._allows_guests):
+            self._callers.admit_user(request, respond, more, proceed, needs_root=needs_root)
         else:
             proceed(NOBODY)
 

@@ -327,14 +327,20 @@ CLUSTERING = (
         guard=None,
     ),
     Flag(
-        "enable-v2", B, "true", "Serve the v2 API.", USED, "etcd's default is false", guard=LENIENT
+        "enable-v2",
+        B,
+        "true",
+        "Serve the v2 API, which has the same keys as v3. The default is false with "
+        "--enable-grpc-gateway=false.",
+        note="etcd's default is false",
+        guard=LENIENT,
     ),
     Flag(
         "v2-guest-access",
         B,
-        "true",
-        "Give v2 clients without credentials the permissions of the role 'guest'. The default is "
-        "false in a cluster that was migrated from etcd.",
+        "false",
+        "As in etcd's v2 API, give clients without credentials the member list, the statistics, "
+        "and the permissions of the role 'guest'.",
         is_petcd_only=True,
         guard=STRICT,
     ),

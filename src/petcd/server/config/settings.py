@@ -185,7 +185,7 @@ class ServerConfig(Frozen):
     self_signed_years: int
     cors: tuple[str, ...]
     enable_v2: bool
-    v2_guest_access: bool | None
+    v2_guest_access: bool
     enable_grpc_gateway: bool
     console: bool
     host_whitelist: tuple[str, ...]
@@ -362,8 +362,6 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         etcd_version=settings.text("etcd-version"),
         auto_compaction_mode=settings.text("auto-compaction-mode"),
         auto_compaction_retention=settings.text("auto-compaction-retention"),
-        # The defaults of these two flags do not apply in a cluster that was migrated from etcd.
-        v2_guest_access=value("v2-guest-access") if "v2-guest-access" in given else None,
         snapshot_catchup_entries=value("snapshot-catchup-entries"),
         watch_progress_interval_s=value("watch-progress-notify-interval"),
         warning_apply_s=value("warning-apply-duration"),
@@ -378,7 +376,9 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         peer_auto_tls=makes_certificates(settings, "peer-"),
         self_signed_years=value("self-signed-cert-validity"),
         cors=value("cors"),
-        enable_v2=value("enable-v2"),
+        # Disabling the gateway closes the keys to HTTP clients in etcd, so it does here too.
+        enable_v2=value("enable-v2" if "enable-v2" in given else "enable-grpc-gateway"),
+        v2_guest_access=value("v2-guest-access"),
         enable_grpc_gateway=value("enable-grpc-gateway"),
         console=value("console"),
         host_whitelist=value("host-whitelist"),

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from petcd.api.service_host import PasswordLogin
 from petcd.base.scheduler import Scheduler
+from petcd.core.auth.errors import LoginFailed
 from petcd.core.member import Member
 from petcd.server.config.auth_token import AuthConfig
 from petcd.server.login.batching import LoginBatcher
@@ -25,7 +26,9 @@ class Logins:
         signed: Tokens | None = None,
     ) -> None:
         """`signed` is the JWT provider from `signed_tokens`, or None if JWTs are not used."""
-        users = member.applier.users
+        users = self._users = member.applier.users
+        can_sign = config.jwt is None or bool(config.jwt.private_key_file)
+        self._accepts_passwords = config.issues_tokens and can_sign
         users.tokens.ttl_s = config.token_ttl_s
         self._checks = PasswordChecks(
             users=users,
@@ -41,8 +44,14 @@ class Logins:
         self.issue, self.identity = tokens.issue, tokens.identity
 
     def check(self, login: PasswordLogin) -> None:
-        """Verify the login's password, and call `login.checked` with the result now or later."""
-        self._checks.check(login)
+        """Verify the login's password, and call `login.checked` with the result now or later.
+
+        A member that issues no tokens accepts no password, not even for v2, which needs no token.
+        """
+        if self._users.enabled and not self._accepts_passwords:
+            login.checked(LoginFailed(), self._users.revision)
+        else:
+            self._checks.check(login)
 
     def stop(self) -> None:
         """Stop starting password checks."""

@@ -18,8 +18,11 @@ from dataclasses import replace
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
 from petcd.base.data_faults import Fault, fault_in
 from petcd.core.cluster import MemberInfo
+from petcd.core.cluster.versions import major_minor
+from petcd.server.config.etcd_access import reject_wider_access
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
+from petcd.server.config.sources import read_settings
 from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.peer_sockets import Listen
@@ -33,6 +36,7 @@ from petcd.server.start.bootstrap_expect import (
 )
 from petcd.server.start.bootstrap_only import bootstrap_only
 from petcd.server.start.directory_watch import DirectoryWatch, find_loss
+from petcd.server.start.etcd_directory import EtcdMember
 from petcd.server.start.first_start import FirstStart, first_start_in
 from petcd.server.start.force_flag import check_record, record_use
 from petcd.server.start.identity import MustRejoin
@@ -274,8 +278,12 @@ class DataOnDisk:
         settle_take_over(lock)
         if needs_take_over(lock.path):
             log.info("taking over the data of an etcd server", data_dir=config.data_dir)
-            done = take_over(lock)
+            done = take_over(lock, check=self._check_access)
             log.info("took over the data of an etcd server", **describe_plan(done, config.data_dir))
+
+    def _check_access(self, member: EtcdMember) -> None:
+        if version := major_minor(member.records.version):
+            reject_wider_access(read_settings(self._config.arguments, os.environ)[0], version)
 
     def close(self) -> None:
         """End the watch, and unlock the data directory."""

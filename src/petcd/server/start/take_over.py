@@ -106,16 +106,21 @@ def plan(data_dir: str, wal_dir: str) -> Plan:
     return Plan(found, paths, needed, shutil.disk_usage(data_dir).free)
 
 
-def take_over(lock: DirectoryLock, progress: Progress = lambda rows: None) -> Plan:
+def take_over(
+    lock: DirectoryLock,
+    progress: Progress = lambda rows: None,
+    check: Callable[[EtcdMember], None] = lambda member: None,
+) -> Plan:
     """Convert the data directory of `lock`. Call `settle_take_over` first.
 
-    `progress` receives the number of rows converted so far. Raises TakeOverError, StorageError or
-    OSError, leaving etcd's directory unchanged.
+    `progress` receives the number of rows converted so far. `check` may raise an error before the
+    conversion. Raises TakeOverError, StorageError or OSError, leaving etcd's directory unchanged.
     """
     data_dir, wal_dir = lock.path, lock.wal_dir
     member, part = os.path.join(data_dir, "member"), os.path.join(data_dir, UNFINISHED)
     with _block_member_start(data_dir):
         done = plan(data_dir, wal_dir)
+        check(done.member)
         if done.bytes_free < done.bytes_needed:
             raise DataDirUnusable(
                 data_dir,

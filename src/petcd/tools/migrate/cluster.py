@@ -6,9 +6,10 @@ from enum import Enum
 from typing import Final
 
 from petcd.base.go_text.units import format_size
-from petcd.core.cluster.versions import NEWEST, RELEASES
+from petcd.core.cluster.versions import NEWEST, RELEASES, Minor
 from petcd.server.config.checks import reject_unsupported
 from petcd.server.config.command_line import parse_arguments
+from petcd.server.config.etcd_access import reject_wider_access
 from petcd.server.config.feature_gates import apply_gates
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.membership.old_members import PATCH_MIN, checks_permissions
@@ -22,13 +23,10 @@ QUOTA_WARNING_RATIO: Final = 0.8
 KEPT_DEFAULTS: Final = (
     "as in etcd, history is compacted automatically only with --auto-compaction-retention, unless "
     "v2 writes fill the quota",
-    "as in etcd, a role named guest gives anonymous clients no access, unless you set "
-    "--v2-guest-access",
 )
 """Where a migrated cluster differs from a new petcd cluster (see `core.member.migration`)."""
 CHANGED_DEFAULTS: Final = {
-    "enable-v2": "the v2 API, with the v3 keys and permissions; its member list and statistics "
-    "need no login",
+    "enable-v2": "the v2 API, with the v3 keys and permissions, unless the JSON gateway is off",
     "console": "a web console at /console, with the v3 permissions",
 }
 """What petcd serves by default and etcd does not, by the flag that disables it."""
@@ -233,11 +231,13 @@ def txn_depth_findings(name: str, max_txn_ops: int) -> Iterator[Finding]:
         yield Finding(Level.WARNING, "flags", text)
 
 
-def check_command_line(name: str, arguments: list[str]) -> Iterator[Finding]:
+def check_command_line(name: str, arguments: list[str], series: Minor) -> Iterator[Finding]:
     """Check the command line of the member `name`, without opening any file that it names."""
     try:
         settings, notes = parse_arguments(arguments)
         notes += apply_gates(settings) + reject_unsupported(settings)
+        if not settings.text("config-file"):  # The file would override the command line.
+            reject_wider_access(settings, series)
     except ConfigError as error:
         yield rejected_flag(name, error)
         return

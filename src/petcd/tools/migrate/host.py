@@ -6,8 +6,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from petcd.base.go_text.units import format_size
+from petcd.server.config.etcd_access import V2_VERSION_MAX, reject_wider_access
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
+from petcd.server.config.sources import read_settings
 from petcd.server.start.etcd_v2_keys import read_v2_keys
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
@@ -28,8 +30,6 @@ from petcd.transport.tls.settings import TlsError
 from petcd.wire.codec import DecodeError
 from petcd.wire.internal import Metadata
 
-V2_VERSION_MAX = (3, 5)
-
 
 @dataclass(slots=True)
 class HostReport:
@@ -49,6 +49,7 @@ def check_host(
     name = member.name
     try:
         config = load_config(arguments, env)
+        reject_wider_access(read_settings(arguments, env)[0], member.series)
     except ConfigError as error:
         return HostReport([rejected_flag(name, error)])
     wal_path = config.wal_dir or os.path.join(config.data_dir, "member", "wal")
@@ -140,7 +141,7 @@ def remote_findings(
     remote = [each for each in survey.etcd_members if each is not local]
     for each in remote:
         if each.arguments is not None:
-            yield from check_command_line(each.name, each.arguments)
+            yield from check_command_line(each.name, each.arguments, each.series)
     if has_v2_keys is not None:
         yield v2_finding(has_v2_keys)
     elif any(each.series <= V2_VERSION_MAX for each in survey.etcd_members):

@@ -15,7 +15,8 @@ A directory's marker is the key `<path>/` that represents it in the store. Reque
 credentials have no user and get the permissions of the `guest` role.
 
 Every member checks a write when it applies the Raft entry, so the result of the check depends only
-on the entry and the replicated state.
+on the entry and the replicated state. --v2-guest-access can differ between members, so it decides
+only which requests a member admits. An entry without a user is always applied as the guest's.
 """
 
 from collections.abc import Callable
@@ -30,22 +31,15 @@ from petcd.wire.fast.v2hot import parse_plain_set
 from petcd.wire.v2request import Request
 
 
-def always() -> bool:
-    """The default guest policy, and the only one with which entries are applied."""
-    return True
-
-
 class V2Access:
     """Permission checks for v2 requests. Each check raises AuthError if access is denied.
 
-    While `allows_guests` returns false, requests without credentials have no permissions.
+    If `allows_guests` is false, requests without credentials have no permissions.
     """
 
     __slots__ = ("_allows_guests", "_users", "_view")
 
-    def __init__(
-        self, users: AuthStore, view: V2View, allows_guests: Callable[[], bool] = always
-    ) -> None:
+    def __init__(self, users: AuthStore, view: V2View, allows_guests: bool = True) -> None:
         self._users = users
         self._view = view
         self._allows_guests = allows_guests
@@ -53,7 +47,7 @@ class V2Access:
     def _permissions(self, who: Identity) -> Permissions:
         if who.user:
             return self._users.permissions(*who)
-        _deny_unless(self._allows_guests())
+        _deny_unless(self._allows_guests)
         return self._users.guest_permissions(who.revision)
 
     # -- reading ------------------------------------------------------------------------------
