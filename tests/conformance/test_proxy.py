@@ -32,7 +32,7 @@ class Proxy:
         command = [
             *command_of(kind),
             *("--data-dir", str(directory), "--initial-cluster", f"m={peer_url}"),
-            *("--listen-client-urls", self.url, *flags),
+            *("--listen-client-urls", self.url, "--cors=*", *flags),
         ]
         self.process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
         for line in self.process.stderr:

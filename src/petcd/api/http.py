@@ -494,7 +494,7 @@ class Origins:
     """
 
     def __init__(self, origins: Sequence[str], hosts: Iterable[str] = ()) -> None:
-        self._origins = frozenset(origins or ("*",))
+        self._origins = frozenset(origins)
         self._for_any = cors_headers("*") if "*" in self._origins else None
         self._policy = OriginPolicy(hosts=hosts)
 

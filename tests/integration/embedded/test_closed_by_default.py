@@ -57,6 +57,17 @@ def test_disabling_the_gateway_leaves_no_http_route_to_the_keys():
         assert http("GET", "/v2/keys/").status == 200
 
 
+@pytest.mark.parametrize("flags", [{}, {"cors": "*"}, {"cors": "http://page.example"}])
+def test_a_web_page_of_another_origin_needs_cors(flags):
+    page = {"Origin": "http://page.example"}
+    with petcd.Server(**flags) as server, calls(server) as http:
+        for target, body in (("/v2/keys/k?value=v", b""), ("/v3/kv/range", b'{"key":"YQ=="}')):
+            assert (http("POST", target, body, **page).status == 403) == (not flags)
+            assert http("POST", target, body).status in (200, 201)
+        allowed = http("GET", "/v2/keys/", **page).headers.get("access-control-allow-origin")
+        assert allowed == flags.get("cors")
+
+
 def test_v2_accepts_no_password_if_password_logins_are_disabled():
     with petcd.Server(auth_token="") as server, calls(server) as http:
         http("PUT", "/v2/auth/users/root", b'{"user":"root","password":"secret"}')

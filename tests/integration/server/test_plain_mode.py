@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from contextlib import closing
 
 import pytest
 
@@ -137,9 +138,10 @@ def test_an_error_is_one_line_with_advice(
     assert "access-control-allow-origin" not in answer.headers
 
 
-def test_the_cors_preflight_allows_conditional_headers(curl) -> None:
+def test_the_cors_preflight_allows_conditional_headers(start) -> None:
     """A browser sends a preflight request first."""
-    asked = curl("OPTIONS", "/v3/keys/a", Origin="http://page.example")
+    with closing(HttpCalls(*start(cors=("*",)).address)) as curl:
+        asked = curl("OPTIONS", "/v3/keys/a", Origin="http://page.example")
     assert "if-match, if-none-match" in asked.headers["access-control-allow-headers"]
 
 

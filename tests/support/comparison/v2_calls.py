@@ -18,6 +18,8 @@ MUST_BE_THERE = ("x-raft-index", "x-raft-term", "x-etcd-cluster-id")
 VOLATILE_HEADERS = (
     *("date", "content-length", "transfer-encoding", "connection"),
     *MUST_BE_THERE,
+    # petcd sends these only with --cors.
+    *(f"access-control-allow-{name}" for name in ("origin", "methods", "headers")),
 )
 VOLATILE_FIELDS = ("expiration", "startTime", "uptime", "id", "leader")
 KEYS = "/v2/keys"

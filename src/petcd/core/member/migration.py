@@ -37,7 +37,7 @@ class Migration:
 
     @property
     def keeps_etcd_defaults(self) -> bool:
-        """Whether periodic compaction and v2 guest access are off unless a flag enables them."""
+        """Whether the cluster was migrated from etcd, which does not compact by default."""
         return self._backend.get(CLUSTER, MIGRATED_KEY) is not None or self.is_pending
 
     @property

@@ -60,7 +60,7 @@ def _check_lists(settings: Settings) -> None:
         if any(re.search(separators, item) for item in items):
             text = f"--{name} has an entry that matches nothing; separate the entries with commas"
             settings.note_mistake(FLAGS[name], text)
-        if "*" in items and len(items) > 1 and FLAGS[name].default == "*":
+        if "*" in items and len(items) > 1 and name in ("cors", "host-whitelist"):
             text = f"--{name} allows everything, because it contains *; remove the *"
             settings.note_mistake(FLAGS[name], text)
 

@@ -178,8 +178,9 @@ SECURITY = (
     Flag(
         "cors",
         Kind.LIST,
-        "*",
-        "Comma-separated origins that may send cross-origin (CORS) requests from a browser.",
+        "",
+        "Comma-separated origins whose web pages may use this member (CORS), or '*' for all.",
+        note="etcd's default is '*', which lets any website use a member through a browser",
         guard=LENIENT,
     ),
     Flag(

@@ -438,13 +438,13 @@ def _listen_urls(settings: Settings, flag: str) -> tuple[str, ...]:
 def _pages_config(settings: Settings) -> PagesConfig:
     """Decide which web pages may call the HTTP (non-gRPC) endpoints under /v3/ from a browser.
 
-    This decision uses --cors and --host-whitelist only if the user set them explicitly, because
-    their default, `*`, would allow every web page.
+    --host-whitelist counts only if the user set it, because its default, `*`, would allow DNS
+    rebinding.
     """
     urls = (*settings.value("listen-client-urls"), *settings.value("advertise-client-urls"))
     allowed = settings.value("host-whitelist") if "host-whitelist" in settings.given else ()
     return PagesConfig(
-        origins=settings.value("cors") if "cors" in settings.given else (),
+        origins=settings.value("cors"),
         hosts=(*(urlsplit(url).hostname or "" for url in urls), *allowed),
     )
 

@@ -67,6 +67,8 @@ def check_cluster(survey: Survey, *, is_in_place: bool) -> Iterator[Finding]:
     yield from _size(survey)
     for text in KEPT_DEFAULTS:
         yield Finding(Level.OK, "defaults", text)
+    text = "web pages of other origins need --cors, whose default in etcd is *"
+    yield Finding(Level.OK, "defaults", text)
     for name, served in CHANGED_DEFAULTS.items():
         text = f"petcd serves {served}. To disable it, set --{name}=false on every member"
         yield Finding(Level.WARNING, "defaults", text)
