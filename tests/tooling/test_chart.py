@@ -62,7 +62,7 @@ def test_promtool_accepts_the_alert_rules_and_their_metrics_exist(specs, tmp_pat
     for rule in rules["groups"][0]["rules"]:
         metrics = re.findall(r'(\w+)\{job="shop/db-petcd"[,}]', rule["expr"])
         names = [each.removeprefix("petcd_backup_") for each in metrics if each != "up"]
-        assert names and [name for name in names if f'{name}"' not in source] == []
+        assert metrics and [name for name in names if f'{name}"' not in source] == []
 
 
 @pytest.mark.parametrize("file", MANIFESTS)

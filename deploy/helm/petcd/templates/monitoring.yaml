@@ -15,6 +15,8 @@ spec:
 {{- end }}
 {{- if .Values.metrics.prometheusRule.enabled }}
 {{- $job := printf `job="%s/%s"` .Release.Namespace (include "petcd.name" .) }}
+{{- $spec := .Files.Get "alerts.yaml" | replace `job=~".+"` $job | fromYaml }}
+{{- $_ := set (first (first $spec.groups).rules) "expr" (printf "up{%s}" $job) }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -22,5 +24,5 @@ kind: PrometheusRule
     {{- with .Values.metrics.prometheusRule.labels }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
-spec: {{- .Files.Get "alerts.yaml" | replace `job="petcd"` $job | fromYaml | toYaml | nindent 2 }}
+spec: {{- toYaml $spec | nindent 2 }}
 {{- end }}

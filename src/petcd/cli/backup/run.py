@@ -179,7 +179,7 @@ root role. A restarted command continues where it stopped.
 
 Between snapshots, the client API does not report:
 
-  - changes of users, roles and members
+  - changes of members
   - leases without keys, and lease revocations (the deletes of their keys are recorded)
   - v2 directories and v2 TTLs on petcd (v2 files are recorded as keys)
 
