@@ -400,6 +400,27 @@ def test_a_new_login_shows_no_data_of_the_previous_user(
     assert "secret" not in browser.text("main")
 
 
+def test_the_users_page_replaces_a_grant_and_rejects_an_empty_password(
+    browser: Browser, petcd_server: petcd.Server, petcd_client: petcd.Client[str]
+) -> None:
+    roles = petcd_client.roles
+    roles.add("app")
+    roles.grant("app", "read", "/app")
+    roles.grant("app", "readwrite", prefix="/app")
+    open_console(browser, petcd_server.endpoint)
+    browser.click("Users", "nav a")
+    browser.click("Grant a permission")
+    browser.type("dialog input[type=text]", "/app")
+    browser.click("Grant", "dialog button")
+    browser.see("read: /app…", ".chip")
+    assert [each.access for each in roles.permissions("app")] == ["read", "read"]
+    browser.click("Add a user")
+    browser.type("dialog input[type=text]", "ann")
+    browser.click("Add", "dialog button")
+    browser.see("Enter a password.", "dialog .fault")
+    assert petcd_client.users.list() == []
+
+
 @pytest.mark.petcd(users={"root": "r"})
 def test_an_edit_resumes_after_a_login_when_its_token_expires(
     browser: Browser, petcd_server: petcd.Server

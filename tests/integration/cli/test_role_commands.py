@@ -1,12 +1,10 @@
-"""`etcdctl role grant-permission` warns if the role keeps wider access."""
+"""A grant replaces the permission on its range, and etcdctl warns of wider ranges."""
 
 from collections.abc import Iterator
 
 import pytest
 
 import petcd
-from petcd.client import methods
-from petcd.wire.auth import AuthRoleGrantPermissionResponse
 
 
 @pytest.fixture(scope="module")
@@ -18,9 +16,7 @@ def endpoint() -> Iterator[str]:
 @pytest.mark.parametrize(
     ("grants", "kept"),
     [
-        (["read /a", "readwrite /a --prefix", "read /a --prefix"], "write access .[/a, /b)"),
-        (["read /a", "write /a --prefix", "read /a --prefix"], "write access .[/a, /b)"),
-        (["read /a --prefix", "readwrite /a", "write /a"], "read access ./a;"),
+        (["read /a", "readwrite /a --prefix", "read /a --prefix"], ""),
         (["readwrite / --prefix", "read /a"], "write access .[/, 0)"),
         (["readwrite /a --from-key", "read /b --from-key"], "write access .[/a, <open"),
         (["readwrite /a --prefix", "read /a --prefix"], ""),
@@ -41,9 +37,23 @@ def test_a_grant_warns_only_if_wider_access_remains(etcdctl, endpoint, grants, k
     assert kept.replace(".", "through its permission on ") in ran.err
 
 
-def test_a_grant_succeeds_silently_if_the_role_cannot_be_read(etcdctl, serve) -> None:
-    granted = AuthRoleGrantPermissionResponse().encode()
-    server = serve().unary(methods.ROLE_GRANT_PERMISSION, lambda call, _: call.reply(granted))
-    endpoint = server.start().endpoint.text
-    ran = etcdctl("role", "grant-permission", "r", "read", "a", ENDPOINTS=endpoint)
-    assert ran == (0, "Role r updated\n", "")
+@pytest.mark.parametrize("uses_etcdctl", [False, True])
+@pytest.mark.parametrize("is_first", [False, True])
+@pytest.mark.parametrize(("old", "new"), [("readwrite", "read"), ("read", "write")])
+def test_a_grant_replaces_the_access_to_its_range(
+    etcdctl, endpoint, uses_etcdctl, is_first, old, new
+) -> None:
+    etcdctl("role", "delete", "r", ENDPOINTS=endpoint)
+    with petcd.Client(endpoint) as client:
+        client.roles.add("r")
+        for keys in [{"prefix": "/a"}, {"key": "/a"}][:: 1 if is_first else -1]:
+            client.roles.grant("r", old, **keys)
+        if uses_etcdctl:
+            ran = etcdctl(
+                "role", "grant-permission", "r", new, "/a", "--prefix", ENDPOINTS=endpoint
+            )
+            assert ran == (0, "Role r updated\n", "")
+        else:
+            client.roles.grant("r", new, prefix="/a")
+        held = sorted((each.prefix or "", each.access) for each in client.roles.permissions("r"))
+    assert held == [("", old), ("/a", new)]

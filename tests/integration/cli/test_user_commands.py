@@ -89,6 +89,23 @@ def test_a_password_must_be_typed_twice_before_anything_is_changed(
     assert not user.asked
 
 
+@pytest.mark.parametrize(
+    ("api", "words", "stdin"),
+    [
+        ("3", ("add", "u:"), b""),
+        ("3", ("add", "u", "--new-user-password= "), b""),
+        ("3", ("add", "u", "--interactive=false"), b""),
+        ("3", ("passwd", "u", "--interactive=false"), b" \n"),
+        ("2", ("add", "u:"), b""),
+        ("2", ("passwd", "u"), b"\n"),
+    ],
+)
+def test_an_empty_password_is_rejected(user, etcdctl, api, words, stdin) -> None:
+    flags = ["--no-sync"] if api == "2" else []
+    ran = etcdctl(*flags, "user", *words, stdin=stdin, API=api, ENDPOINTS=f"http://{user.endpoint}")
+    assert ran.code and "empty password" in ran.err and not user.asked
+
+
 def test_a_changed_password_is_sent(user) -> None:
     ran = user("passwd", "u", stdin=b"new\nnew\n")
     assert (ran.code, ran.out) == (0, ASKED_TWICE + "Password updated\n")

@@ -15,6 +15,11 @@ from petcd.base.saved_text import UnreadableText, lines
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 
+BLANK_PASSWORD = (
+    "empty password; give a password, or use `user add --no-password` (v3) for a user who "
+    "authenticates only with a client certificate"
+)
+"""An empty password lets anyone log in as a new user, and locks an existing user out."""
 END_OF_INPUT_S = 1.0
 """How long to wait for more lines after a new password. A program may leave its pipe open, because
 etcd's etcdctl reads only one line."""

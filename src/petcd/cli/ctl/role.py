@@ -27,6 +27,7 @@ from petcd.wire.auth import (
     Permission,
     PermissionType,
 )
+from petcd.wire.grants import needs_revoke
 from petcd.wire.ranges import FROM_KEY, prefix_end
 
 FIRST_KEY = b"\0"
@@ -106,6 +107,9 @@ def run_grant_permission(session: Session) -> None:
         raise CommandError(BAD_ARGUMENTS, f"invalid permission type: {kind}")
     key, end = permission_range(session.flags, words)
     permission = Permission(permType=_TYPES[kind.upper()], key=key, range_end=end)
+    held = role_get(session, name).perm
+    if needs_revoke(held, permission):
+        _revoke(session, name, key, end)
     response = session.call(
         methods.ROLE_GRANT_PERMISSION,
         AuthRoleGrantPermissionRequest(name=name, perm=permission),
@@ -113,35 +117,21 @@ def run_grant_permission(session: Session) -> None:
         timed=False,
     )
     session.printer.access_changed(f"Role {name} updated", response)
-    _warn_of_wider_access(session, name, permission)
-
-
-def _warn_of_wider_access(session: Session, name: str, granted: Permission) -> None:
-    """Warn if the role keeps access that the user may have meant to replace with `granted`.
-
-    Permissions add up. A grant even fails to replace the permission on the same range if another
-    range of the role starts at the same key. The server keeps that rule of etcd, because all
-    members of a mixed cluster must store the same roles.
-    """
-    request = AuthRoleGetRequest(role=name)
-    role = session.try_read(methods.ROLE_GET, request, AuthRoleGetResponse, session.timeout_s)
-    for held in role.perm if role else ():
-        if _is_wider(held, granted):
-            access = "write" if granted.permType == PermissionType.READ else "read"
-            session.warn(
-                f"role {name} still has {access} access through its permission on "
-                f"{range_text(held.key, held.range_end)}; to remove that access, run "
-                "`role revoke-permission` for that range, and then grant the permission again"
-            )
-            return
+    if wider := next((each for each in held if _is_wider(each, permission)), None):
+        access = "write" if permission.permType == PermissionType.READ else "read"
+        session.warn(
+            f"role {name} still has {access} access through its permission on "
+            f"{range_text(wider.key, wider.range_end)}, because permissions add up; to remove "
+            "that access, run `role revoke-permission` for that range"
+        )
 
 
 def _is_wider(held: Permission, granted: Permission) -> bool:
-    """Return whether `held` is a leftover on the range of `granted`, or makes it redundant."""
-    if granted.permType in (held.permType, PermissionType.READWRITE):
+    """Return whether `held` covers a larger range than `granted`, with more access."""
+    if granted.permType == PermissionType.READWRITE:
         return False
     if (held.key, held.range_end) == (granted.key, granted.range_end):
-        return True
+        return False
     if held.permType != PermissionType.READWRITE or held.key > granted.key:
         return False
     if FROM_KEY in (held.range_end, granted.range_end):
@@ -157,15 +147,21 @@ def run_revoke_permission(session: Session) -> None:
         )
     name, *words = session.args
     key, end = permission_range(session.flags, words)
-    response = session.call(
+    response = _revoke(session, name, key, end)
+    shown = range_text(os.fsencode(words[0]), end)
+    what = f"range {shown}" if end else f"key {shown}"
+    session.printer.access_changed(f"Permission of {what} is revoked from role {name}", response)
+
+
+def _revoke(
+    session: Session, name: str, key: bytes, end: bytes
+) -> AuthRoleRevokePermissionResponse:
+    return session.call(
         methods.ROLE_REVOKE_PERMISSION,
         AuthRoleRevokePermissionRequest(role=name, key=key, range_end=end),
         AuthRoleRevokePermissionResponse,
         timed=False,
     )
-    shown = range_text(os.fsencode(words[0]), end)
-    what = f"range {shown}" if end else f"key {shown}"
-    session.printer.access_changed(f"Permission of {what} is revoked from role {name}", response)
 
 
 def permission_range(flags: FlagSet, words: list[str]) -> tuple[bytes, bytes]:
@@ -215,7 +211,8 @@ GRANT_PERMISSION = Command(
     run_grant_permission,
     """
 The permission type is read, write or readwrite. With [endkey], the permission covers the keys
-from <key> up to, but not including, [endkey].""",
+from <key> up to, but not including, [endkey]. A grant replaces the role's permission on the same
+range. Permissions on different ranges add up.""",
     (
         ("% role grant-permission reader read foo", "allow reading one key"),
         (

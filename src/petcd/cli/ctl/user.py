@@ -6,7 +6,7 @@ As in etcd's etcdctl, these commands ignore `--command-timeout` and wait indefin
 from petcd.base.guards import LENIENT, LENIENT_SECRET
 from petcd.base.placeholders import PLACEHOLDER, is_placeholder
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
-from petcd.cli.ctl.password import ask_password, read_new_password
+from petcd.cli.ctl.password import BLANK_PASSWORD, ask_password, read_new_password
 from petcd.cli.ctl.role import role_get
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
@@ -51,7 +51,8 @@ def _name(session: Session, command: str) -> str:
 
 def run_add(session: Session) -> None:
     name, password = _new_user(session)
-    _warn_of_placeholder(session, password)
+    if not session.flags.boolean("no-password"):
+        _check_password(session, password)
     request = AuthUserAddRequest(
         name=name,
         password=password,
@@ -93,7 +94,9 @@ def _new_password(session: Session, name: str) -> str:
     return password
 
 
-def _warn_of_placeholder(session: Session, password: str) -> None:
+def _check_password(session: Session, password: str) -> None:
+    if not password.strip():
+        raise CommandError(BAD_ARGUMENTS, BLANK_PASSWORD)
     if is_placeholder(password):
         session.warn(f"the new password {PLACEHOLDER}")
 
@@ -101,7 +104,7 @@ def _warn_of_placeholder(session: Session, password: str) -> None:
 def run_passwd(session: Session) -> None:
     name = _name(session, "passwd")
     request = AuthUserChangePasswordRequest(name=name, password=_new_password(session, name))
-    _warn_of_placeholder(session, request.password)
+    _check_password(session, request.password)
     response = session.call(
         methods.USER_CHANGE_PASSWORD, request, AuthUserChangePasswordResponse, timed=False
     )

@@ -2,6 +2,7 @@
 
 from petcd.base.placeholders import PLACEHOLDER, is_placeholder
 from petcd.base.terminal_text import escaped
+from petcd.cli.ctl.password import BLANK_PASSWORD
 from petcd.cli.ctl2.exits import CommandFailed
 from petcd.cli.ctl2.session import Session, plain_errors
 from petcd.cli.framework.commands import Command
@@ -10,7 +11,9 @@ from petcd.cli.framework.flags import STRINGS, Flag
 ROLES = Flag("roles", STRINGS, [], "role to grant or revoke; can be repeated", guard=None)
 
 
-def _warn_of_placeholder(session: Session, password: str) -> None:
+def _check_password(session: Session, password: str) -> None:
+    if not password.strip():
+        raise CommandFailed(BLANK_PASSWORD)
     if is_placeholder(password):
         session.console.error_line(f"Warning: the new password {PLACEHOLDER}")
 
@@ -19,7 +22,7 @@ def run_add(session: Session) -> None:
     text = _name(session)
     auth = session.auth()
     name, password = session.name_and_password(text, is_new=True)
-    _warn_of_placeholder(session, password)
+    _check_password(session, password)
     with plain_errors():
         auth.add_user(name, password)
     session.console.line(f"User {name} created")
@@ -66,7 +69,7 @@ def run_passwd(session: Session) -> None:
     name = _name(session)
     auth = session.auth()
     _, password = session.name_and_password(name, is_new=True)
-    _warn_of_placeholder(session, password)
+    _check_password(session, password)
     with plain_errors():
         auth.change_password(name, password)
     session.console.line("Password updated")

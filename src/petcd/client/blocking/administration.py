@@ -632,7 +632,8 @@ class Roles(_Group):
         """Grant a role access to a key or a range of keys.
 
         Select the keys with one of `key`, `prefix`, or `start` and `end`. Granting the same keys
-        again replaces the access type.
+        again replaces the access type. That can take a revocation first, so repeat a call that has
+        failed. Permissions on different ranges add up.
 
         Args:
             name: The role name.
@@ -648,7 +649,8 @@ class Roles(_Group):
             InvalidArgument: `access` is not one of the three access types.
         """
         call = users.grant_permission(name, access, key, prefix=prefix, start=start, end=end)
-        self._calls.send(call, timeout)
+        for write in self._calls.send(call, timeout):
+            self._calls.send(write, timeout)
 
     def revoke(
         self,

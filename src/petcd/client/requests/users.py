@@ -1,5 +1,7 @@
 """Builds the requests for users, roles and authentication settings."""
 
+from functools import partial
+
 from petcd.client import methods
 from petcd.client.codecs import BYTES, to_text
 from petcd.client.errors import invalid
@@ -8,6 +10,7 @@ from petcd.client.requests.call import Call, done
 from petcd.client.requests.view import FIRST_KEY, Text, View
 from petcd.wire import auth as wire
 from petcd.wire.codec import Message
+from petcd.wire.grants import needs_revoke
 from petcd.wire.ranges import FROM_KEY, prefix_end
 
 _ACCESS: tuple[Access, ...] = ("read", "write", "readwrite")  # Indexed by wire.PermissionType.
@@ -169,17 +172,25 @@ def grant_permission(
     prefix: Text | None = None,
     start: Text | None = None,
     end: Text | None = None,
-) -> Call[None]:
-    """Grant a permission to a role.
-
-    If the role already has a permission for exactly these keys, `access` replaces its access type.
-    """
+) -> Call[list[Call[None]]]:
+    """Read a role. The result is the writes that set its permission on exactly these keys."""
     if access not in _ACCESS:
         raise invalid(f"access={access!r}: must be one of {', '.join(_ACCESS)}")
     first, last = _ALL_KEYS.keys(key, prefix=prefix, start=start, end=end)
     permission = wire.Permission(permType=_ACCESS.index(access), key=first, range_end=last)
-    request = wire.AuthRoleGrantPermissionRequest(name=role, perm=permission)
-    return _write(methods.ROLE_GRANT_PERMISSION, request, f"grant to role {role!r}")
+    request, what = wire.AuthRoleGetRequest(role=role).encode(), f"grant to role {role!r}"
+    return Call(methods.ROLE_GET, request, partial(_granting, role, permission, what), True, what)
+
+
+def _granting(role: str, given: wire.Permission, what: str, response: bytes) -> list[Call[None]]:
+    grant = wire.AuthRoleGrantPermissionRequest(name=role, perm=given)
+    writes = [_write(methods.ROLE_GRANT_PERMISSION, grant, what)]
+    if needs_revoke(wire.AuthRoleGetResponse.decode(response).perm, given):
+        revoke = wire.AuthRoleRevokePermissionRequest(
+            role=role, key=given.key, range_end=given.range_end
+        )
+        writes.insert(0, _write(methods.ROLE_REVOKE_PERMISSION, revoke, what))
+    return writes
 
 
 def revoke_permission(

@@ -90,8 +90,8 @@ def test_a_hash_result_has_its_revision(asked: int, of: int) -> None:
     ids=str,
 )
 def test_permissions_are_shown_as_they_are_granted(named, shown) -> None:
-    request = users.grant_permission("role", "write", **named).request
-    granted = auth.AuthRoleGrantPermissionRequest.decode(request).perm
+    (write,) = users.grant_permission("role", "write", **named).decode(b"")
+    granted = auth.AuthRoleGrantPermissionRequest.decode(write.request).perm
     assert granted is not None
     answer = auth.AuthRoleGetResponse(perm=[granted])
     [permission] = users.permissions("role").decode(answer.encode())

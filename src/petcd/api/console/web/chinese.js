@@ -463,7 +463,7 @@ export const CHINESE = {
   "Clients that are logged in as this user lose access immediately.": "以此名称登录的人会立即退出。",
   "Users with this role lose the role's permissions.": "其用户会失去该角色的权限。",
   "Delete {name}?": "删除 {name}?",
-  "Choose a password for root.": "请为 root 设置密码。",
+  "Enter a password.": "请输入密码。",
   "All clients of this cluster will need a user name and a password.": "此后,使用此集群的所有程序都需要用户名和密码。",
   "Password for the new root user": "新用户 root 的密码",
   "Enable authentication?": "启用身份认证?",

@@ -105,15 +105,20 @@ export class UsersPage {
 const text = (more = {}) => h("input", { type: "text", autocomplete: "off", required: true, ...more });
 const secret = () => h("input", { type: "password", autocomplete: "new-password" });
 
+function newPassword({ value }) {
+  if (!value.trim()) throw new Error(t("Enter a password."));
+  return value;
+}
+
 function addUser() {
   const [name, password] = [text(), secret()];
-  const add = () => call("v3/auth/user/add", { name: name.value, password: password.value });
+  const add = () => call("v3/auth/user/add", { name: name.value, password: newPassword(password) });
   return ask(t("Add a user"), h("div", {}, labelled(t("User"), name), labelled(t("Password"), password)), [[t("Add"), "primary", add]]);
 }
 
 function setPassword(name) {
   const password = secret();
-  const set = () => call("v3/auth/user/changepw", { name, password: password.value });
+  const set = () => call("v3/auth/user/changepw", { name, password: newPassword(password) });
   return ask(t("New password for {name}", { name }), labelled(t("Password"), password), [[t("Set"), "primary", set]]);
 }
 
@@ -128,15 +133,21 @@ function addRole() {
   return ask(t("Add a role"), labelled(t("Name"), name), [[t("Add"), "primary", () => call("v3/auth/role/add", { name: name.value })]]);
 }
 
+/** Whether a grant alone would leave wider access on its range. `petcd.wire.grants` explains the rule. */
+const needsRevoke = (held, { kind, key, end }) =>
+  kind !== "READWRITE" && held.filter((one) => one.key === key).slice(1).some((one) => one.end === end && one.kind !== kind);
+
 function allow(name) {
   const kind = select(KINDS, "READ", () => null);
   const key = text({ placeholder: "/config/", required: false });
   const isPrefix = h("input", { type: "checkbox", checked: true });
-  const grant = () => {
+  const grant = async () => {
     const start = bytesOf(key.value);
     if (!start && !isPrefix.checked) throw new Error(t("Enter a key name."));
-    const perm = { permType: kind.value, key: toBase64(start || "\0"), range_end: isPrefix.checked ? toBase64(endOf(start)) : "" };
-    return call("v3/auth/role/grant", { name, perm });
+    const granted = { kind: kind.value, key: start || "\0", end: isPrefix.checked ? endOf(start) : "" };
+    const range = { key: toBase64(granted.key), range_end: toBase64(granted.end) };
+    if (needsRevoke(await permissionsOf(name), granted)) await call("v3/auth/role/revoke", { role: name, ...range });
+    return call("v3/auth/role/grant", { name, perm: { permType: granted.kind, ...range } });
   };
   const hint = t("Leave empty for all keys.");
   const body = h("div", {}, labelled(t("Permission"), kind), labelled(t("Key"), key, hint), h("label", { class: "check" }, isPrefix, " ", t("Include all keys with this prefix")));
@@ -176,10 +187,7 @@ function turnOn(users) {
   const password = secret();
   const hasRoot = users.has("root");
   const begin = async () => {
-    if (!hasRoot) {
-      if (!password.value) throw new Error(t("Choose a password for root."));
-      await call("v3/auth/user/add", { name: "root", password: password.value });
-    }
+    if (!hasRoot) await call("v3/auth/user/add", { name: "root", password: newPassword(password) });
     if (!users.get("root")?.includes("root")) await call("v3/auth/user/grant", { user: "root", role: "root" });
     await call("v3/auth/enable");
   };
