@@ -69,6 +69,22 @@ def terminate_tree(process: subprocess.Popen[bytes], marker: str, grace_s: float
     while process.poll() is None:
         tree.scan()
         time.sleep(POLL_S)
+    _terminate(tree, grace_s)
+
+
+def terminate_all(pid: int, marker: str, grace_s: float) -> None:
+    """Send SIGTERM to the command `pid` and its descendants at once, and SIGKILL after `grace_s`.
+
+    `marker` is a `NAME=VALUE` entry that is only in the environment of this run of the command.
+    """
+    tree = _Tree(pid, marker)
+    if tree.scan():
+        _terminate(tree, grace_s)
+    else:  # This system has no /proc.
+        _signal([pid], signal.SIGTERM)
+
+
+def _terminate(tree: _Tree, grace_s: float) -> None:
     _signal(tree.scan(), signal.SIGTERM)
     until = time.monotonic() + grace_s
     while tree.scan() and time.monotonic() < until:

@@ -1,6 +1,7 @@
 """Long-running commands report their failures, and leave no processes behind."""
 
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -114,23 +115,40 @@ def test_config_render_notices_an_outage_that_begins_while_it_watches(start, tmp
     assert process.wait(60) == 2 and "no member responds" in err()
 
 
-@pytest.mark.parametrize("is_revoked", [False, True])
-def test_lock_names_its_process_and_reports_a_loss(
-    start, petcd_server, petcd_client, tmp_path, is_revoked
+@linux_only
+@pytest.mark.parametrize("loss", ["revoked", "deleted", "killed"])
+def test_lock_names_its_process_and_terminates_the_command_of_a_lost_lock(
+    start, petcd_server, petcd_client, tmp_path, loss
 ) -> None:
-    running = tmp_path / "running"
-    script = f"touch {running}; while test -e {running} && kill -0 $PPID; do sleep 0.1; done"
-    process, err = start(petcd_server, "ctl", "lock", "--ttl=300", "a", "--", "sh", "-c", script)
-    wait_until(running.exists, err, timeout_s=60)
+    script = HangingScript(tmp_path, *CHILDREN)
+    ignoring = 'trap "" TERM; ' if loss == "revoked" else ""
+    command = ("sh", "-c", f"{ignoring}sh {script.path}; touch {tmp_path}/continued")
+    process, err = start(petcd_server, "ctl", "lock", "--ttl=300", "a", "--", *command)
+    pids = script.started()
     (holder,) = petcd_client.lock("a").holders()
     assert (holder.host, holder.pid) == (socket.gethostname(), process.pid)
-    if is_revoked:
-        petcd_client.leases.revoke(holder.lease)
+    if loss == "killed":
+        process.kill()
     else:
-        petcd_client.delete(holder.key)
-    wait_until(lambda: "the lock is lost" in err())
-    running.unlink()
-    assert process.wait(60) == is_revoked
+        if loss == "revoked":
+            petcd_client.leases.revoke(holder.lease)
+        else:
+            petcd_client.delete(holder.key)
+        assert process.wait(60) == 1 and "the lock is lost" in err()
+    wait_until(lambda: not any(map(is_running, pids)))
+    assert not (tmp_path / "continued").exists()
+
+
+@linux_only
+def test_lock_leaves_the_background_process_of_a_finished_command(
+    start, petcd_server, tmp_path
+) -> None:
+    script = HangingScript(tmp_path, "{} &")
+    process, err = start(petcd_server, "ctl", "lock", "a", "--", "sh", str(script.path))
+    assert (process.wait(60), err()) == (0, "")
+    (pid,) = script.started()
+    assert is_running(pid)
+    os.kill(int(pid), signal.SIGKILL)
 
 
 def test_exec_watch_reports_a_failed_command(start, petcd_server) -> None:

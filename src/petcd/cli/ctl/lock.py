@@ -1,11 +1,13 @@
 """`etcdctl lock`: acquires a distributed lock, and optionally runs a command while holding it."""
 
 import os
+from contextlib import suppress
 
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
-from petcd.cli.ctl.run_command import Failed, run_command
+from petcd.cli.ctl.run_command import Failed, check_exit, start_command
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.waiting import Ownership, acquired, ignore_signals
+from petcd.cli.ctl.watchdog import Watchdog
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import INT, Flag
 from petcd.client.errors import ClientError
@@ -43,40 +45,33 @@ def _hold(session: Session, ownership: Ownership) -> None:
 
 
 def _run_command(session: Session, ownership: Ownership) -> None:
-    """Run the user's command while holding the lock.
+    """Run the user's command while holding the lock, and terminate it if the lock is lost.
 
     etcdctl ignores SIGINT and SIGTERM meanwhile, so that it does not release the lock before the
-    command has exited. It fails if the lease was lost. A deleted key is only reported, because a
-    command may delete ETCD_LOCK_KEY to release the lock early.
+    command has exited.
     """
     ignore_signals()
-    variables = {
-        "ETCD_LOCK_KEY": os.fsdecode(ownership.waiter.key),
-        "ETCD_LOCK_REV": str(ownership.waiter.revision),
-    }
-    is_running, is_lost = True, False
-
-    def report_loss() -> None:
-        nonlocal is_lost
-        is_lost = True
-        if is_running:
-            session.console.error_line(
-                "Warning: the lock is lost, but the command is still running"
-            )
-
-    ownership.on_loss(report_loss)
+    key = os.fsdecode(ownership.waiter.key)
+    variables = {"ETCD_LOCK_KEY": key, "ETCD_LOCK_REV": str(ownership.waiter.revision)}
+    watchdog = Watchdog(f"ETCD_LOCK_KEY={key}")
     try:
-        run_command(session.args[1:], variables)
+        process = start_command(session.args[1:], variables)
+        watchdog.guard(process.pid)
+        if not ownership.hold_during(process.wait):
+            watchdog.trigger()
+            process.kill()  # The watchdog may have been killed.
+            raise CommandError(
+                ERROR, "session expired: the lock is lost, so the command was terminated"
+            )
+        check_exit(process.wait())
     except Failed as failure:
         raise CommandError(failure.code, str(failure)) from None
     finally:
-        is_running = False
-    try:  # After a pause of this process, the other threads may not have noticed the loss yet.
-        has_lease = ownership.waiter.has_lease(session.timeout_s)
-    except ClientError:
-        has_lease = not is_lost
-    if not has_lease:
-        raise CommandError(ERROR, "session expired")
+        watchdog.dismiss()
+    # After a pause of this process, the other threads may not have noticed a loss yet.
+    with suppress(ClientError):
+        if not ownership.waiter.has_lease(session.timeout_s):
+            raise CommandError(ERROR, "session expired")
 
 
 LOCK = Command(
@@ -91,8 +86,9 @@ command's environment contains ETCD_LOCK_KEY and ETCD_LOCK_REV. ETCD_LOCK_REV is
 that increases with each holder: a service that remembers the highest token can reject requests
 from a client that has lost the lock without noticing.
 
-If the holder crashes or is disconnected, the lock is released after --ttl seconds. If that happens
-while the command runs, the exit code is not 0.
+If the holder crashes or is disconnected, the lock is released after --ttl seconds. If the lock is
+lost in this way, its key is deleted or etcdctl is killed, the command and its child processes get
+SIGTERM, and SIGKILL 2 seconds later. The exit code is then 1.
 
 `etcdctl elect -l <name>` shows the holder's host name and process ID.""",
     (

@@ -23,10 +23,17 @@ class Failed(Exception):
 
 def run_command(command: Sequence[str], variables: Mapping[str, str]) -> None:
     """Run `command` with empty stdin and inherited output, and wait for it. Raises Failed."""
+    with start_command(command, variables) as process:
+        try:
+            check_exit(process.wait())
+        finally:
+            process.kill()  # The wait may have been interrupted.
+
+
+def start_command(command: Sequence[str], variables: Mapping[str, str]) -> subprocess.Popen[bytes]:
+    """Start `command` with empty stdin and inherited output. Raises Failed."""
     try:
-        done = subprocess.run(
-            list(command), stdin=subprocess.DEVNULL, env={**os.environ, **variables}, check=False
-        )
+        return subprocess.Popen(command, stdin=subprocess.DEVNULL, env={**os.environ, **variables})
     except FileNotFoundError:
         if "/" in command[0]:
             raise Failed(ERROR, f"fork/exec {command[0]}: no such file or directory") from None
@@ -35,7 +42,6 @@ def run_command(command: Sequence[str], variables: Mapping[str, str]) -> None:
     except OSError as error:
         text = f"fork/exec {command[0]}: {(error.strerror or '').lower()}"
         raise Failed(ERROR, text) from None
-    check_exit(done.returncode)
 
 
 def check_exit(code: int) -> None:

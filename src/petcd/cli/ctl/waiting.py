@@ -85,16 +85,16 @@ class Ownership:
         self._wakeup.wait()
         return self._wakeup.is_interrupted
 
-    def on_loss(self, callback: Callable[[], None]) -> None:
-        """Call `callback` in another thread once the key or its lease is lost."""
+    def hold_during(self, work: Callable[[], object]) -> bool:
+        """Run `work` in a thread, and block until it returns or ownership is lost.
 
-        def wait() -> None:
-            while not self._wakeup.wait():
-                pass
-            callback()
-
+        Return whether `work` returned first. Signals do not end the wait.
+        """
         self._watch_key()
-        start_new_thread(wait, ())
+        outcome = _start(work, self._wakeup)
+        while not self._wakeup.wait():
+            pass
+        return bool(outcome)
 
     def _watch_key(self) -> None:
         channel, key, wake = dedicated_channel(self._session), self.waiter.key, self._wakeup.wake
@@ -149,7 +149,7 @@ def acquired(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[
         _revoke(session, lease_id, ttl_s)
 
 
-def _start(work: Callable[[], None], wakeup: Wakeup) -> list[Exception | None]:
+def _start(work: Callable[[], object], wakeup: Wakeup) -> list[Exception | None]:
     """Run `work` in a thread, then wake the main thread.
 
     The returned list receives the exception that `work` raised, or None on success.
