@@ -86,8 +86,9 @@ def test_make_mirror_copies_the_same_keys_as_etcdctl(start_server: StartServer, 
             source.do(*(put(f"/a/{n}", f"{n}") for n in range(start, start + 100)))
         source.do(put("other", "1"))
         for ctl, destination in (("etcd", theirs), ("petcd", ours)):
+            keeping = ["--extra-keys=keep"] if ctl == "petcd" else []  # The mirrors overlap.
             for options in MIRRORS:
-                mirror(ctl, source, destination, *options)
+                mirror(ctl, source, destination, *options, *keeping)
         for destination in (theirs, ours):
             destination.until(lambda content: len(content) == 4 * KEYS + 1)
         source.do(put("/a/x", "1"), delete("/a/1"), put("other", "2"))

@@ -4,6 +4,7 @@
   requests/          builds requests and decodes responses (no I/O)
   renewal_session    decides when a lease is renewed and when it is lost (no I/O)
   watch_session      the state machine of a watch stream (no I/O)
+  history            detects that a restore has replaced a cluster's history (no I/O)
   aio/               the asyncio client: channel, credentials, connections, recipes
   blocking/          the blocking client, generated from aio/
   dialing            opens sockets for the blocking client; the first endpoint to respond wins

@@ -9,6 +9,8 @@ watch = session.create(WatchCreateRequest(...))
 session.opened()                      a new stream is open: request every watch again
 for message in session.take(): send
 session.received(message)             -> updates
+session.check.request                 if there is a check: send this read before `received`
+session.checked(response)             -> updates
 session.failed(error)                 -> updates; there will be no further stream
 ```
 
@@ -17,6 +19,10 @@ Invariants:
 * A resumed watch starts after the last event it delivered, so no event is lost or duplicated. If a
   watch has no start revision, the session remembers the revision at which the server created the
   watch, and resumes after that revision.
+* A watch delivers nothing until its member is known to continue the watch's `History`. If the
+  history was replaced, the watch ends as if it had been compacted.
+* A resumed watch also asks again for the revisions that progress notifications have declared
+  empty. An event among them shows that the history was replaced.
 * At most one create request is in flight, because a create response does not say which request it
   belongs to.
 * A watch ends exactly once: `watch.ended` is set, and its last update gives the reason.
@@ -31,10 +37,11 @@ watcher.
 from collections import deque
 from collections.abc import Callable
 
-from petcd.client.errors import COMPACTED
+from petcd.client.errors import COMPACTED, ClientError
+from petcd.client.history import History, Reads
 from petcd.transport.grpc_status import status_message
 from petcd.wire.header import ResponseHeader
-from petcd.wire.kv import Event
+from petcd.wire.kv import Event, RangeRequest, RangeResponse
 from petcd.wire.watch import (
     WatchCancelRequest,
     WatchCreateRequest,
@@ -46,6 +53,9 @@ from petcd.wire.watch import (
 BROADCAST = -1
 """The watch ID of progress responses that apply to all watches on a stream."""
 FUTURE_REVISION = "etcdserver: mvcc: required revision is a future revision"
+REPLACED = "the cluster's history was replaced, as by a restore or a reset; read the keys again"
+QUIET_REVISIONS_MAX = 100_000
+"""How many empty revisions a resumed watch asks for again. The member has to search all of them."""
 
 
 class Watch:
@@ -54,15 +64,27 @@ class Watch:
     `next_revision` is the first undelivered revision, or 0 if unknown.
     """
 
-    __slots__ = ("ended", "id", "next_revision", "on_created", "refusals", "request")
+    __slots__ = (
+        "ended",
+        "history",
+        "id",
+        "next_revision",
+        "on_created",
+        "quiet",
+        "refusals",
+        "request",
+    )
 
-    def __init__(self, request: WatchCreateRequest) -> None:
+    def __init__(self, request: WatchCreateRequest, history: History) -> None:
         self.request = request
+        self.history = history
+        self.quiet = range(0)
+        """The revisions of the last create request that are known to have no events."""
         self.next_revision = request.start_revision
         self.id: int | None = None
         self.ended = False
-        self.on_created: Callable[[int], None] | None = None
-        """Called with the member's revision each time that a member creates the watch."""
+        self.on_created: Callable[[], None] | None = None
+        """Called each time that a member has created the watch, and has passed the check."""
         self.refusals = 0
         """How many times in a row the server has rejected the request to create this watch."""
 
@@ -116,12 +138,36 @@ class Broadcast(WatchUpdate):
     __slots__ = ()
 
 
+class Replaced(WatchUpdate):
+    """Ends a watch whose history was replaced. `compact_revision` is the member's revision."""
+
+    __slots__ = ()
+
+
+class Check:
+    """The history check of a watch that a member has just created. `request` is its next read."""
+
+    __slots__ = ("header", "reads", "request", "watch")
+
+    def __init__(self, watch: Watch, header: ResponseHeader) -> None:
+        self.watch = watch
+        self.header = header
+        self.request = RangeRequest(
+            key=watch.request.key or b"\0",
+            range_end=watch.request.range_end,
+            revision=min(watch.next_revision - 1, header.revision),
+        )
+        self.reads: Reads[bool] = watch.history.check(header, self.request)
+
+
 class WatchSession:
     """Tracks the watches of one stream across reconnections."""
 
     def __init__(self) -> None:
         self.by_id: dict[int, Watch] = {}
         self.wanted: deque[Watch] = deque()
+        self.check: Check | None = None
+        """While a check is pending, the caller must leave the stream's messages unread."""
         self._asking: Watch | None = None
         self._out: list[WatchRequest] = []
         self._fragments: dict[int, list[Event]] = {}
@@ -138,13 +184,14 @@ class WatchSession:
 
     # -- requests from the caller ------------------------------------------------------------------
 
-    def create(self, request: WatchCreateRequest) -> Watch:
+    def create(self, request: WatchCreateRequest, history: History | None = None) -> Watch:
         """Queue a new watch.
 
-        The request's `watch_id` must be 0, because the session manages IDs.
+        The request's `watch_id` must be 0, because the session manages IDs. A watch that replaces
+        an earlier watch takes over its `history`.
         """
         assert not request.watch_id
-        watch = Watch(request)
+        watch = Watch(request, history or History())
         self.wanted.append(watch)
         self._ask_next()
         return watch
@@ -187,7 +234,7 @@ class WatchSession:
         self.wanted = deque(w for w in (*again, *self.wanted) if not w.ended)
         self.by_id.clear()
         self._fragments.clear()
-        self._asking = None
+        self._asking = self.check = None
         self._out = [request for request in self._out if request.progress_request is not None]
         self._ask_next()
 
@@ -206,6 +253,11 @@ class WatchSession:
         watch = self.by_id.get(answer.watch_id)
         if watch is None:
             return []  # The client cancelled the watch while this response was in flight.
+        if watch.quiet.start < answer.compact_revision <= watch.quiet.stop:
+            watch.history.quiet_from = answer.compact_revision  # No event has been compacted.
+            self.pause(watch)
+            self.resume(watch)
+            return []
         if answer.canceled:
             return [self._canceled(watch, answer)]
         pieces = self._fragments.pop(answer.watch_id, None)
@@ -216,13 +268,35 @@ class WatchSession:
             return []
         return [self._delivered(watch, answer)]
 
+    def checked(self, outcome: RangeResponse | ClientError | None) -> list[WatchUpdate]:
+        """Advance the pending check with the response to its read, or with a permanent error."""
+        check = self.check
+        assert check is not None
+        try:
+            if outcome is None:
+                check.request = next(check.reads)
+            elif isinstance(outcome, ClientError):
+                check.request = check.reads.throw(outcome)
+            else:
+                check.request = check.reads.send(outcome)
+        except StopIteration as result:
+            self.check = None
+            if not result.value:
+                return [self._replaced(check.watch, check.header)]
+            if check.watch.on_created is not None:
+                check.watch.on_created()
+        except ClientError as error:
+            self.cancel(check.watch)
+            return [_end(check.watch, error.message)]
+        return []
+
     def failed(self, reason: str) -> list[WatchUpdate]:
         """End every watch, because the stream has failed permanently."""
         asking = [] if self._asking is None else [self._asking]
         watches = [*self.by_id.values(), *asking, *self.wanted]
         self.by_id.clear()
         self.wanted.clear()
-        self._asking = None
+        self._asking = self.check = None
         return [_end(watch, reason) for watch in watches if not watch.ended]
 
     # -- responses ---------------------------------------------------------------------------------
@@ -239,19 +313,27 @@ class WatchSession:
         self.by_id[answer.watch_id] = watch
         if watch.ended:
             self._drop(answer.watch_id)
-        elif not watch.next_revision and answer.header is not None:
+            return []
+        if not watch.next_revision and answer.header is not None:
             watch.next_revision = answer.header.revision + 1
-        if watch.on_created is not None and not watch.ended:
-            watch.on_created(answer.header.revision if answer.header else 0)
-        return []
+        watch.history.quiet_from = watch.history.quiet_from or watch.next_revision
+        self.check = Check(watch, answer.header or ResponseHeader())
+        return self.checked(None)
 
     def _delivered(self, watch: Watch, answer: WatchResponse) -> WatchUpdate:
-        last = answer.events[-1].kv if answer.events else None
-        if last is not None:
-            watch.next_revision = last.mod_revision + 1
+        events, header = answer.events, answer.header or ResponseHeader()
+        if events and (first := events[0].kv) is not None and first.mod_revision in watch.quiet:
+            return self._replaced(watch, header)
+        if events and (last := events[-1].kv) is not None:
+            watch.next_revision = watch.history.quiet_from = last.mod_revision + 1
         elif answer.header is not None:
-            watch.next_revision = max(watch.next_revision, answer.header.revision + 1)
-        return WatchUpdate(watch, answer.header, answer.events, answer.compact_revision)
+            watch.next_revision = max(watch.next_revision, header.revision + 1)
+        watch.history.record(header.revision, events)
+        return WatchUpdate(watch, header, events, answer.compact_revision)
+
+    def _replaced(self, watch: Watch, header: ResponseHeader) -> WatchUpdate:
+        self.cancel(watch)
+        return Replaced(watch, header, [], max(header.revision, 1), True, REPLACED)
 
     def _canceled(self, watch: Watch, answer: WatchResponse) -> WatchUpdate:
         del self.by_id[answer.watch_id]
@@ -268,11 +350,16 @@ class WatchSession:
     def _ask_next(self) -> None:
         if self._asking is None and self.wanted:
             watch = self._asking = self.wanted.popleft()
-            watch.request.start_revision = watch.next_revision
+            start = end = watch.next_revision
+            if 0 < watch.history.quiet_from < end:
+                start = max(watch.history.quiet_from, end - QUIET_REVISIONS_MAX)
+            watch.request.start_revision, watch.quiet = start, range(start, end)
             self._out.append(WatchRequest(create_request=watch.request))
 
     def _drop(self, watch_id: int) -> None:
-        self.by_id.pop(watch_id, None)
+        watch = self.by_id.pop(watch_id, None)
+        if self.check is not None and self.check.watch is watch:
+            self.check = None
         self._fragments.pop(watch_id, None)
         self._out.append(WatchRequest(cancel_request=WatchCancelRequest(watch_id=watch_id)))
 

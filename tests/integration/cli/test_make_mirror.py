@@ -1,44 +1,68 @@
-"""`etcdctl make-mirror` where no cluster is needed to see it."""
+"""`etcdctl make-mirror` resumes exactly, or says that it cannot."""
 
 import os
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 
-from petcd.client import methods
+import petcd
 from petcd.client.blocking.channel import Channel
-from petcd.client.errors import NO_LEADER
+from petcd.client.endpoint import parse_endpoint
+from petcd.client.errors import ClientClosed
 from petcd.tools import ToolError
-from petcd.tools.mirror import Mirror
-from petcd.wire.header import ResponseHeader
-from petcd.wire.kv import RangeResponse
-from petcd.wire.watch import WatchRequest, WatchResponse
+from petcd.tools import mirror as mirroring
+from testkit.polling import wait_until
+
+COPY = ("--prefix=/app/", "--dest-prefix=/copy/")
 
 
-def test_an_idle_watch_resumes_across_leader_losses_and_compactions(serve) -> None:
-    """The watch resumes after the revision of the last progress notification."""
-    asked: list[int] = []
+@pytest.fixture
+def stale(petcd_client):
+    """A source and its copy, of which the source has since deleted the odd keys."""
+    for number in range(1, 10):
+        petcd_client[f"/copy/{number}"] = "old"
+        if number % 2 == 0:
+            petcd_client[f"/app/{number}"] = "new"
+    petcd_client["/other"] = "1"
+    return petcd_client
 
-    def watch(call) -> None:
-        def on_message(body: bytes) -> None:
-            request = WatchRequest.decode(body).create_request
-            asked.append(request.start_revision)
-            call.send(WatchResponse(created=True).encode())
-            if len(asked) > 1:
-                call.send(WatchResponse(canceled=True, cancel_reason="enough").encode())
-                return
-            if request.progress_notify:
-                call.send(WatchResponse(header=ResponseHeader(revision=8)).encode())
-            call.finish(14, NO_LEADER)
 
-        call.on_message = on_message
+def contents(client: petcd.Client[str]) -> dict[str, str]:
+    return {pair.key: pair.value for pair in client.range(prefix="")}
 
-    channel = Channel(endpoints=[serve().stream(methods.WATCH, watch).start().endpoint])
-    with pytest.raises(ToolError, match="enough"):
-        Mirror(channel, 1, prefix=b"", new_prefix=b"").follow(channel, 3)
-    channel.close()
-    assert asked == [3, 9]
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        (COPY, 'keys that the source lacks, such as "/copy/1"'),
+        ((*COPY, "--rev=1000000"), "the source has lost revisions"),
+        ((*COPY, "--extra-keys=remove"), "invalid --extra-keys"),
+        ((*COPY, "--extra-keys=delete", "--rev=2"), "omit --rev"),
+        (("--prefix=/app/", "--no-dest-prefix", "--extra-keys=delete"), "prefixes overlap"),
+    ],
+)
+def test_a_mirror_that_cannot_be_exact_writes_nothing(etcdctl, stale, words, error) -> None:
+    before, (endpoint,) = contents(stale), stale.endpoints
+    ran = etcdctl("make-mirror", *words, endpoint, ENDPOINTS=endpoint)
+    assert ran.code and error in ran.err
+    assert contents(stale) == before
+
+
+@pytest.mark.parametrize("extra_keys", ["keep", "delete"])
+def test_extra_keys_are_kept_or_deleted_on_request(stale, monkeypatch, extra_keys) -> None:
+    monkeypatch.setattr(mirroring, "PAGE_KEYS", 2)
+    wanted = contents(stale) | {f"/copy/{number}": "new" for number in (2, 4, 6, 8)}
+    if extra_keys == "delete":
+        wanted = {key: value for key, value in wanted.items() if value != "old"}
+    channel = Channel(endpoints=[parse_endpoint(stale.endpoints[0])])
+    mirror = mirroring.Mirror(channel, 3, prefix=b"/app/", new_prefix=b"/copy/")
+    with ThreadPoolExecutor() as threads, closing(channel):
+        running = threads.submit(mirror.run, channel, extra_keys=extra_keys)
+        wait_until(lambda: contents(stale) == wanted, lambda: contents(stale))
+    assert isinstance(running.exception(), ClientClosed | ToolError)
 
 
 SHOWING = """
@@ -61,35 +85,3 @@ def test_a_mirror_exits_silently_when_its_stdout_is_closed() -> None:
     )
     os.close(writer)
     assert (ended.returncode, ended.stderr) == (141, b"")
-
-
-@pytest.mark.parametrize(("current", "end"), [(4, "went back from revision 9 to 4"), (9, "enough")])
-def test_a_mirror_stops_at_a_restored_source_but_not_at_a_lagging_member(
-    serve, current: int, end: str
-) -> None:
-    revisions, waits = [4, 9], []
-
-    def watch(call) -> None:
-        def on_message(body: bytes) -> None:
-            waits.append(mirror.waiting_for)
-            header = ResponseHeader(revision=revisions.pop())
-            call.send(WatchResponse(header=header, created=True).encode())
-            if revisions:
-                call.finish(14, NO_LEADER)
-            else:
-                call.send(WatchResponse(canceled=True, cancel_reason="enough").encode())
-
-        call.on_message = on_message
-
-    read = RangeResponse(header=ResponseHeader(revision=current)).encode()
-    server = serve().stream(methods.WATCH, watch)
-    stops = [(1, "grpc: the client connection is closing"), (2, "context canceled")]
-    server.unary(
-        methods.RANGE, lambda call, body: call.finish(*stops.pop()) if stops else call.reply(read)
-    )
-    channel = Channel(endpoints=[server.start().endpoint])
-    mirror = Mirror(channel, 1, prefix=b"", new_prefix=b"")
-    with pytest.raises(ToolError, match=end):
-        mirror.follow(channel, 10)
-    channel.close()
-    assert waits == ["source", "source"] and bool(mirror.waiting_for) == (current == 4)

@@ -10,7 +10,7 @@ from petcd.cli import etcdctl as program
 from petcd.cli.ctl.console import Console
 from petcd.client import methods
 from petcd.wire.header import ResponseHeader
-from petcd.wire.kv import Event, KeyValue
+from petcd.wire.kv import Event, KeyValue, RangeRequest
 from petcd.wire.watch import WatchResponse
 from tests.support.tools.commands import Ran
 
@@ -76,9 +76,13 @@ def test_a_watch_continues_silently_if_the_lookup_does_not_succeed(serve, lookup
 
         call.on_message = on_message
 
+    def read(call, body: bytes) -> None:
+        if RangeRequest.decode(body).revision:  # The watch itself reads its key.
+            call.reply(b"")
+
     server = serve().stream(methods.WATCH, watch)
     if lookup == "hangs":
-        server.unary(methods.RANGE, lambda call, body: None)
+        server.unary(methods.RANGE, read)
     words = (server.start().endpoint.text, "--command-timeout=1h", "watch", "a", *FIRST_EVENT)
     ran = run(*words)
     assert ran == run(*words, out=io.BytesIO) and ran.out == "PUT\na\n\n"

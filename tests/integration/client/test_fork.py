@@ -5,7 +5,7 @@ import sys
 
 from petcd.client import methods
 from petcd.wire.header import ResponseHeader
-from petcd.wire.kv import Event, KeyValue
+from petcd.wire.kv import Event, KeyValue, RangeResponse
 from petcd.wire.watch import WatchRequest, WatchResponse
 
 # Runs in a separate process, because the test process has threads, which do not survive a fork.
@@ -46,10 +46,11 @@ channel.close()
 
 
 def test_a_child_makes_its_own_connections_and_leaves_its_parents_alone(serve) -> None:
-    streams = []
+    streams, written = [], []
 
     def send_event(call) -> None:
         pair = KeyValue(key=b"k", value=call.peer.encode(), mod_revision=5)
+        written.append(pair)
         header = ResponseHeader(revision=5)
         call.send(WatchResponse(header=header, events=[Event(kv=pair)]).encode())
 
@@ -66,7 +67,11 @@ def test_a_child_makes_its_own_connections_and_leaves_its_parents_alone(serve) -
         send_event(streams[0])
         call.reply(b"")
 
+    def read(call, body: bytes) -> None:
+        call.reply(RangeResponse(kvs=written[:1], count=1).encode())
+
     server = serve().unary(b"/t.T/Peer", lambda call, body: call.reply(call.peer.encode()))
+    server.unary(methods.RANGE, read)
     server.unary(b"/t.T/Event", event).stream(methods.WATCH, watch).start()
     subprocess.run(
         [sys.executable, "-W", "error", "-c", PROGRAM, server.endpoint.text], check=True, timeout=30

@@ -5,7 +5,7 @@ import pytest
 from petcd.client import methods
 from petcd.client.blocking.watcher import Watcher
 from petcd.wire.header import ResponseHeader
-from petcd.wire.kv import Event, KeyValue
+from petcd.wire.kv import Event, KeyValue, RangeRequest, RangeResponse
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 
@@ -43,6 +43,12 @@ class WatchServer:
         call.on_half_close = call.finish
 
 
+def read(call, body: bytes) -> None:
+    """A Range handler for a key that is written in every revision."""
+    pair = KeyValue(mod_revision=RangeRequest.decode(body).revision)
+    call.reply(RangeResponse(kvs=[pair], count=1).encode())
+
+
 def collect(watcher: Watcher, count: int):
     updates = []
     while len(updates) < count:
@@ -57,7 +63,8 @@ def revisions(updates) -> list[int]:
 @pytest.mark.parametrize("end", [(14, "moving"), (13, "broken"), (0, "")])
 def test_a_broken_stream_resumes_without_loss_or_repetition(serve, open_channel, end) -> None:
     handler = WatchServer(([5, 6], end), ([7], None))
-    watcher = Watcher(open_channel(serve().stream(methods.WATCH, handler).start()))
+    server = serve().stream(methods.WATCH, handler).unary(methods.RANGE, read).start()
+    watcher = Watcher(open_channel(server))
     watcher.create(WatchCreateRequest(key=b"a", start_revision=5))
     assert revisions(collect(watcher, 3)) == [5, 6, 7]
     assert [request.start_revision for request in handler.requests] == [5, 7]
@@ -67,7 +74,10 @@ def test_a_broken_stream_resumes_without_loss_or_repetition(serve, open_channel,
 
 def test_another_endpoint_takes_over(serve, open_channel) -> None:
     first, second = WatchServer(([5], None)), WatchServer(([6], None))
-    servers = [serve().stream(methods.WATCH, handler).start() for handler in (first, second)]
+    servers = [
+        serve().stream(methods.WATCH, handler).unary(methods.RANGE, read).start()
+        for handler in (first, second)
+    ]
     watcher = Watcher(open_channel(*servers))
     watcher.create(WatchCreateRequest(key=b"a", start_revision=5))
     assert revisions(collect(watcher, 1)) == [5]
@@ -93,3 +103,16 @@ def test_a_malformed_response_ends_the_watch(serve, open_channel) -> None:
     watcher.create(WatchCreateRequest(key=b"a"))
     (update,) = collect(watcher, 1)
     assert update.reason.startswith("malformed watch response")
+
+
+def test_no_event_is_delivered_until_the_history_check_succeeds(serve, open_channel) -> None:
+    rejections = [(8, "petcd: busy, retry later"), (2, "context canceled")]
+
+    def reject(call, body: bytes) -> None:
+        call.finish(*rejections.pop()) if rejections else read(call, body)
+
+    handler = WatchServer(([5], (14, "moving")), ([6], None))
+    server = serve().stream(methods.WATCH, handler).unary(methods.RANGE, reject).start()
+    watcher = Watcher(open_channel(server))
+    watcher.create(WatchCreateRequest(key=b"a", start_revision=5))
+    assert revisions(collect(watcher, 2)) == [5, 6] and not rejections

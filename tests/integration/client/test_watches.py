@@ -105,8 +105,10 @@ class History:
         self.watching[call, number] = start
 
     def read(self, call, body: bytes) -> None:
-        assert RangeRequest.decode(body).key == b"k"
-        pair = KeyValue(key=b"k", value=b"now", mod_revision=self.revision)
+        request = RangeRequest.decode(body)
+        assert request.key == b"k"
+        revision = request.revision or self.revision
+        pair = KeyValue(key=b"k", value=b"%d" % revision, mod_revision=revision)
         header = ResponseHeader(revision=self.revision)
         call.reply(RangeResponse(header=header, kvs=[pair], count=1).encode())
 

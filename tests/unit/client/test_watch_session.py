@@ -3,10 +3,16 @@
 import pytest
 
 from petcd.client.errors import COMPACTED
-from petcd.client.watch_session import BROADCAST, FUTURE_REVISION, WatchSession, WatchUpdate
+from petcd.client.watch_session import (
+    BROADCAST,
+    FUTURE_REVISION,
+    Replaced,
+    WatchSession,
+    WatchUpdate,
+)
 from petcd.wire.codec import DecodeError
 from petcd.wire.header import ResponseHeader
-from petcd.wire.kv import Event, KeyValue
+from petcd.wire.kv import Event, KeyValue, RangeResponse
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 
@@ -187,3 +193,40 @@ def test_progress_asked_for_is_sent_even_on_the_next_stream() -> None:
 def test_a_malformed_response_raises_decode_error() -> None:
     with pytest.raises(DecodeError):
         WatchSession().received(b"\xff")
+
+
+def resumed_after_progress() -> WatchSession:
+    """Return a session whose watch had no event from revision 2 to 20, on its second stream."""
+    session = WatchSession()
+    create(session)
+    answer(session, 0, revision=1, created=True)
+    answer(session, 0, revision=20)
+    session.opened()
+    assert asked(session)[0].create_request.start_revision == 2
+    answer(session, 0, revision=30, created=True)
+    return session
+
+
+@pytest.mark.parametrize(("revision", "is_replaced"), [(2, True), (20, True), (21, False)])
+def test_an_event_in_revisions_that_had_none_ends_the_watch(revision, is_replaced) -> None:
+    (update,) = answer(resumed_after_progress(), 0, revision=30, events=[put(revision)])
+    assert (isinstance(update, Replaced), update.watch.ended) == (is_replaced, is_replaced)
+
+
+def test_only_the_compaction_of_unseen_revisions_ends_a_resumed_watch() -> None:
+    session = resumed_after_progress()
+    assert answer(session, 0, canceled=True, compact_revision=21) == []
+    assert asked(session)[-1].create_request.start_revision == 21
+    (update,) = answer(resumed_after_progress(), 0, canceled=True, compact_revision=22)
+    assert update.reason == COMPACTED
+
+
+@pytest.mark.parametrize(("current", "is_replaced"), [(19, True), (20, False)])
+def test_a_lagging_member_is_told_from_a_restored_cluster(current, is_replaced) -> None:
+    session = resumed_after_progress()
+    session.opened()
+    answer(session, 0, revision=5, created=True)
+    assert not session.check.request.serializable
+    updates = session.checked(RangeResponse(header=ResponseHeader(revision=current)))
+    assert [type(update) for update in updates] == [Replaced] * is_replaced
+    assert session.check is None

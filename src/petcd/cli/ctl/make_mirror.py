@@ -11,7 +11,7 @@ from petcd.cli.ctl.protection import check_plaintext
 from petcd.cli.ctl.session import TLS_FLAGS, Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, INT, STRING, UINT, Flag, FlagSet
-from petcd.tools.mirror import Mirror
+from petcd.tools.mirror import EXTRA_KEYS, Mirror
 
 PROGRESS_S = 30.0
 # Each of these global flags configures the connection to the source cluster. A flag of the same
@@ -28,14 +28,18 @@ def run(session: Session) -> None:
     if given and flags.boolean("no-dest-prefix"):
         text = "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one"
         raise CommandError(BAD_ARGUMENTS, text)
+    extra_keys, revision = flags.string("extra-keys"), flags.integer("rev")
+    if extra_keys not in EXTRA_KEYS:
+        text = f"invalid --extra-keys {extra_keys!r}: expected one of {', '.join(EXTRA_KEYS)}"
+        raise CommandError(BAD_ARGUMENTS, text)
+    if extra_keys == "delete" and revision > 0:
+        text = "--extra-keys=delete is part of the initial copy, which --rev skips; omit --rev"
+        raise CommandError(BAD_ARGUMENTS, text)
     new_prefix = b"" if flags.boolean("no-dest-prefix") else given or prefix
     channel = _destination(session).open_channel([session.args[0]])
     mirror = Mirror(channel, flags.integer("max-txn-ops"), prefix=prefix, new_prefix=new_prefix)
     start_new_thread(_show_progress, (session, mirror))
-    revision = flags.integer("rev")
-    if revision <= 0:
-        revision = 1 + mirror.copy_all(session.channel)
-    mirror.follow(session.channel, revision)
+    mirror.run(session.channel, revision=revision, extra_keys=extra_keys)
 
 
 def _destination(session: Session) -> Session:
@@ -81,7 +85,12 @@ Copies the keys of the cluster at --endpoints to the cluster at <destination>, t
 every change until Ctrl-C. Prints the total number of puts and deletes every 30 seconds.
 
 Leases are not copied, but when a lease expires at the source, its keys are also deleted at the
-destination. Keys that exist only at the destination are not changed.""",
+destination.
+
+If the destination's prefix has keys that the source lacks, the command fails before it writes,
+unless --extra-keys says what to do. A mirror that may be restarted needs --extra-keys=delete to
+remove the keys that the source deleted in the meantime. The command also fails if either cluster
+is restored from a snapshot while it runs.""",
     (
         ("% make-mirror 10.0.0.9:2379", "mirror all keys"),
         (
@@ -97,6 +106,13 @@ destination. Keys that exist only at the destination are not changed.""",
             INT,
             0,
             "skip the initial copy and mirror changes from this revision on",
+            guard=None,
+        ),
+        Flag(
+            "extra-keys",
+            STRING,
+            "fail",
+            "action for keys that only the destination has: fail, keep or delete",
             guard=None,
         ),
         Flag(

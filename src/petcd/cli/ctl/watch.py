@@ -25,6 +25,7 @@ from petcd.cli.ctl.watch_input import (
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import HELP, FlagError, FlagSet
 from petcd.client.blocking.watcher import Watcher
+from petcd.client.log import silent
 from petcd.client.readiness import READ, new_poll
 from petcd.client.watch_session import Watch, WatchUpdate
 from petcd.wire.kv import Event, EventType, KeyValue
@@ -40,6 +41,7 @@ class Watching:
     def __init__(self, session: Session) -> None:
         self.session = session
         self.watcher = Watcher(session.channel)
+        session.channel.log = silent  # A history check expects some of its reads to fail.
         self.commands: dict[Watch, list[str]] = {}
 
     def add(self, line: WatchLine) -> None:
@@ -140,9 +142,8 @@ def _wait_for_input(watcher: Watcher, fd: int) -> tuple[list[WatchUpdate], bool]
         stream = watcher.opened()
         if stream is None:
             continue
-        waits = not stream.call.messages and stream.call.status is None
-        ready = waits and stream.connection.poll_once(None, fd)
-        updates = watcher.received(stream)
+        ready = watcher.is_idle(stream) and stream.connection.poll_once(None, fd)
+        updates = watcher.check_history() if watcher.session.check else watcher.received(stream)
         if updates or ready:
             return updates, ready
 

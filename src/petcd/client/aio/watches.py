@@ -10,7 +10,7 @@ watches.close()
 The `read` argument of `open` is a function that converts the server's protobuf events to the events
 that the application sees. A watch resumes after its last delivered event when a connection breaks,
 a member fails or an auth token expires. A watch raises an exception if the history it needs is
-compacted or was rolled back. Other errors follow the rules of `lifecycle`. Closing the client ends
+compacted or was replaced. Other errors follow the rules of `lifecycle`. Closing the client ends
 all watches.
 
 In the asyncio client, all watches share one gRPC stream, and one of the tasks waiting for events
@@ -40,18 +40,18 @@ from petcd.client.aio.channel import Channel
 from petcd.client.aio.io import Event as Signal
 from petcd.client.aio.items import Moment, guard_block, guarded_exit, run_now
 from petcd.client.aio.lifecycle import Lifecycle, Stateful
-from petcd.client.aio.relisting import Listing, current_revision
+from petcd.client.aio.relisting import Listing
 from petcd.client.aio.watcher import Watcher
 from petcd.client.durations import Duration, to_seconds
+from petcd.client.history import History
+from petcd.client.watch_session import Replaced, WatchUpdate
 from petcd.client.watch_session import Watch as WatchState
-from petcd.client.watch_session import WatchUpdate
 from petcd.wire.kv import Event
 from petcd.wire.watch import FilterType, WatchCreateRequest
 lazy from petcd.client.aio.lifecycle import Status
 
 type Read[T] = Callable[[Sequence[Event]], Sequence[T]]
 
-ROLLED_BACK = "the cluster was reset or restored to an earlier revision; read the keys again"
 KEPT_EVENTS_MAX = 10_000
 """The maximum number of events that a watch buffers for the application. Beyond this number, the
 client pauses the watch until the application catches up."""
@@ -129,7 +129,7 @@ class Feed:
     def begin(self, watch: Watch[Any], request: WatchCreateRequest) -> WatchState:
         """Request a new watch from the server."""
         self._feeds.add(self)
-        state = self.watcher.create(request)
+        state = self.watcher.create(request, watch._history)
         state.on_created = partial(self._created, watch)
         self.watches[state] = watch
         self.watcher.send()
@@ -181,8 +181,8 @@ class Feed:
             if update.watch.ended:
                 self.watches.pop(update.watch, None)
 
-    def _created(self, watch: Watch[Any], revision: int) -> None:
-        watch._created(revision)
+    def _created(self, watch: Watch[Any]) -> None:
+        watch._created()
         self._wake(watch)
 
     def _broke(self, cause: str) -> None:
@@ -280,10 +280,7 @@ class Watch[T](Stateful):
         """The failure of the stream that the watch has to raise to its owner."""
         self._requested: Moment | None = None
         """When the application asked for a watch "from now on" that has not been started yet."""
-        self._highest = 0
-        """The highest revision that the cluster is known to have reached."""
-        self._is_ahead = False
-        """Whether the member is below `_highest`: it lags, or the cluster was rolled back."""
+        self._history = History()
 
     def _status(self) -> Status:
         return self._lifecycle.status()
@@ -300,8 +297,9 @@ class Watch[T](Stateful):
 
     def _serve(self, owner: Lifecycle) -> None:
         """Leave recovery to a recipe that has just read the keys: raise every error, and also when
-        the stream breaks. A restored cluster reuses revisions, so only a new read is reliable."""
-        self._owner, self._highest = owner, self._request.start_revision - 1
+        the stream breaks. The recipe then reads the keys again, so the watch needs no summary."""
+        self._owner = owner
+        self._history = History(self._request.start_revision - 1, summarizes=False)
 
     @property
     def cancelled(self) -> bool:
@@ -432,8 +430,6 @@ class Watch[T](Stateful):
             elif not self._events and not self._is_cancelled:
                 if self._break is not None:
                     raise self._break
-                if self._is_ahead:
-                    await self._check_history(until)
                 if self._end is not None:
                     await self._ended(self._end, until)
         except e.ClientError as error:
@@ -457,17 +453,6 @@ class Watch[T](Stateful):
             self._state, self._is_dropped = self._feed.begin(self, self._request), False
             self._end, self._is_paused = None, False
 
-    async def _check_history(self, until: float) -> None:
-        """End the watch like a compacted one if the cluster has lost revisions."""
-        revision = await current_revision(self._feed.channel, self._request.key, until)
-        if 0 < revision < self._highest and (state := self._state):
-            if self._owner is not None:
-                raise e.Unavailable(ROLLED_BACK)
-            self._feed.drop(self, state)
-            self._end = WatchUpdate(state, None, None, revision, True, ROLLED_BACK)
-        self._is_ahead = False
-        self._lifecycle.running()
-
     def _convert(self) -> None:
         events = self._events
         ready, before = deque(self._read(events)), [_before(event) for event in events]
@@ -487,8 +472,7 @@ class Watch[T](Stateful):
 
     # -- called by the feed ------------------------------------------------------------------------
 
-    def _created(self, revision: int) -> None:
-        self._is_ahead, self._highest = 0 < revision < self._highest, max(self._highest, revision)
+    def _created(self) -> None:
         if self._break is None:
             (self._owner or self._lifecycle).running()
 
@@ -506,8 +490,10 @@ class Watch[T](Stateful):
         """
         if self._events or self._end is not None or self._is_cancelled:
             return True
-        if self._break is not None or self._is_ahead:
+        if self._break is not None:
             return True
+        if (check := self._feed.watcher.session.check) is not None and check.watch is self._state:
+            return False
         return self._is_entering and self._state is not None and self._state.id is not None
 
     def has_news(self) -> bool:
@@ -519,7 +505,6 @@ class Watch[T](Stateful):
         """Buffer an update from the server, and pause the watch if the buffer is full."""
         if self._break is not None:
             return
-        self._highest = max(self._highest, update.header.revision)
         self._events += update.events or ()
         if update.canceled:
             self._end = update
@@ -544,6 +529,8 @@ class Watch[T](Stateful):
         """
         if not end.compact_revision:
             raise self._feed.watcher.fault or cancel_error(end.message)
+        if isinstance(end, Replaced) and self._owner is not None:
+            raise e.Unavailable(end.reason)
         if self._reset is None:
             compacted = e.Compacted(end.reason)
             compacted.revision = end.compact_revision
@@ -556,7 +543,7 @@ class Watch[T](Stateful):
             ready.extend(self._read([Event(kv=pair) for pair in listing.pairs]))
         before = [self.revision] * len(ready)
         self._request.start_revision = listing.revision + 1
-        self._highest = listing.revision
+        self._history = History(listing.revision, summarizes=self._owner is None)
         self._end = self._listing = None
         self._state, self._is_dropped = self._feed.begin(self, self._request), False
         self._before, self._ready, self._reading_from = before, ready, None

@@ -1,6 +1,6 @@
 # Generated from petcd/client/aio/relisting.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
-"""The reads of a watch whose history may be gone."""
+"""Reads all keys of a watch whose history is gone."""
 
 from collections.abc import Callable
 from math import inf
@@ -71,12 +71,3 @@ class Listing:
         self.pairs += response.kvs
         self._pages.received(response)
         return self._pages.is_done
-
-
-def current_revision(channel: Channel, key: bytes, until: float) -> int:
-    """Return the cluster's revision from a linearizable read of `key`. Raises ClientError."""
-    request = RangeRequest(key=key, count_only=True).encode()
-    timeout_s = min(max(until - channel.io.now(), OPEN_MIN_S), OPEN_S)
-    body = channel.unary(methods.RANGE, request, timeout_s, methods.REQUIRE_LEADER, True)
-    header = RangeResponse.decode(body).header
-    return 0 if header is None else header.revision

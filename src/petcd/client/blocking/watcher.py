@@ -25,8 +25,10 @@ from petcd.client import methods
 from petcd.client.backoff import Backoff
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.connection import Stream
+from petcd.client.history import History
 from petcd.client.watch_session import Watch, WatchSession, WatchUpdate
 from petcd.wire.codec import DecodeError
+from petcd.wire.kv import RangeResponse
 from petcd.wire.watch import WatchCreateRequest
 
 SILENCE_S = 15.0
@@ -41,6 +43,8 @@ still prevent a connection after this many seconds, `wait` raises that error."""
 OPEN_MIN_S = 0.25
 """The least time that `wait` allows for opening a stream, even beyond its deadline. Without this
 minimum, an application that polls with a short timeout could never reconnect."""
+CHECK_MAX_S = 30.0
+"""The time limit of a history check's read doubles after each timeout, up to this limit."""
 INFINITE_S = float("inf")
 
 _AUTH_ERRORS = (e.PERMISSION_DENIED, *e.STALE_TOKEN)
@@ -74,6 +78,8 @@ class Watcher:
         self.fault: e.ClientError | None = None
         """The error that permanently ended the last stream."""
         self._interrupted = False
+        self._check_s = OPEN_MIN_S
+        """The least time that the next read of a history check may take."""
         self._heard_at = 0.0
         self._asked_at: float | None = None
         """When the pending progress request was sent, or None if none is pending."""
@@ -84,9 +90,9 @@ class Watcher:
         is true, because etcd's proxies never respond to progress requests.
         """
 
-    def create(self, request: WatchCreateRequest) -> Watch:
-        """Queue the request for a new watch."""
-        return self.session.create(request)
+    def create(self, request: WatchCreateRequest, history: History | None = None) -> Watch:
+        """Queue the request for a new watch, which continues `history`."""
+        return self.session.create(request, history)
 
     def request_progress(self) -> None:
         """Queue a progress request. Each watch receives the response as an update."""
@@ -103,7 +109,10 @@ class Watcher:
         is_done = False
         while not updates and not is_done and not self._interrupted:
             stream = self.opened(until)
-            if stream is not None and not self._interrupted:
+            if stream is not None and self.session.check is not None:
+                updates = self.check_history(until)
+                is_done = self._persistent
+            elif stream is not None and not self._interrupted:
                 due = min(self._silence_due(), until)
                 if stream.ready(None if due == INFINITE_S else max(due - io.now(), 0.0)):
                     updates = self.received(stream)
@@ -113,6 +122,42 @@ class Watcher:
             is_done = is_done or io.now() >= until
         self._interrupted = False
         return updates
+
+    def check_history(self, until: float = INFINITE_S) -> list[WatchUpdate]:
+        """Make one attempt at the next read of the session's pending check. Raises ClientClosed."""
+        check, channel = self.session.check, self.channel
+        assert check is not None
+        outcome: RangeResponse | e.ClientError
+        timeout_s = max(min(until - channel.io.now(), OPEN_S), self._check_s)
+
+        def wanted() -> bool:
+            return self.session.check is check and not self._interrupted
+
+        try:
+            channel.connect(channel.io.now() + timeout_s, wanted)
+            request = check.request.encode()
+            body = channel.unary(
+                methods.RANGE, request, timeout_s, methods.REQUIRE_LEADER, repeatable=True
+            )
+            outcome = RangeResponse.decode(body)
+        except DecodeError as error:
+            outcome = e.Internal(f"malformed range response: {error}")
+        except e.ClientClosed:
+            raise
+        except e.ClientError as error:
+            if isinstance(error, e.DeadlineExceeded) and not error.unprocessed:
+                self._check_s = min(2 * timeout_s, CHECK_MAX_S)
+            if isinstance(error, e.TRANSIENT) or is_stop(error):
+                retry_at = channel.io.now() + self._backoff.pause_s()
+                channel.sleep_until(min(retry_at, until), wanted)
+                return []
+            outcome = error
+        self._check_s = OPEN_MIN_S
+        return self.session.checked(outcome) if self.session.check is check else []
+
+    def is_idle(self, stream: Stream) -> bool:
+        """Return whether nothing can happen before more data arrives on `stream`."""
+        return not (self.session.check or stream.call.messages) and stream.call.status is None
 
     def _own_stream(self) -> Stream | None:
         """Return the open stream, unless it belongs to another process or event loop."""
@@ -196,6 +241,8 @@ class Watcher:
         try:
             while stream is self._stream and (message := stream.take()) is not None:
                 updates += self._updates(stream, message)
+                if self.session.check is not None:
+                    return updates
             # A recipe discards the updates that follow the news of a broken stream.
             if updates:
                 return updates

@@ -214,6 +214,9 @@ class Cluster:
             try:
                 response = self.dialer.ask(url, request(url), until, long_poll)
                 _check(url, response)
+            except DeadlinePassed:
+                self._pinned = (position + 1) % len(self._urls)  # The member may be frozen.
+                raise
             except EndpointFailure as failure:
                 if one_shot:
                     self._pinned = (position + 1) % len(self._urls)

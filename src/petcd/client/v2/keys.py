@@ -162,7 +162,9 @@ class Keys:
             self._cluster.ask(lambda url: _of(url, "DELETE", key, query), until, one_shot=True)
         )
 
-    def next_event(self, key: str, wait_index: int, recursive: bool) -> Event:
+    def next_event(
+        self, key: str, wait_index: int, recursive: bool, until: float | None = None
+    ) -> Event:
         """Wait for the first event on `key` whose index is `wait_index` or higher.
 
         If `wait_index` is 0, wait for the next change from now on.
@@ -170,7 +172,7 @@ class Keys:
         query = {"wait": "true", "waitIndex": str(wait_index), "recursive": _flag(recursive)}
         while True:
             response = self._cluster.ask(
-                lambda url: _of(url, "GET", key, query), None, long_poll=True
+                lambda url: _of(url, "GET", key, query), until, long_poll=True
             )
             if response.body:
                 return _event(response)

@@ -28,9 +28,9 @@ from typing import Any
 from petcd.client import errors as e
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Job
-from petcd.client.blocking.relisting import current_revision
 from petcd.client.blocking.watcher import Watcher
-from petcd.client.blocking.watches import KEPT_EVENTS_MAX, ROLLED_BACK, cancel_error
+from petcd.client.blocking.watches import KEPT_EVENTS_MAX, cancel_error
+from petcd.client.history import History
 from petcd.client.watch_session import Broadcast, Watch, WatchUpdate
 from petcd.compat.etcd3 import etcdrpc
 from petcd.compat.etcd3.arguments import LOGGER
@@ -71,10 +71,10 @@ class Subscription:
         self.inbox: Inbox = queue.SimpleQueue()
         self.unread_revision = request.start_revision
         """The first revision that the application has not received, or 0 before the start."""
-        self.highest_revision = 0
+        self.history = History()
         self.queued = self.consumed = 0
         """Sums of `_weight`. Each sum has one writer, so neither needs a lock."""
-        self.is_paused = self.is_ahead = False
+        self.is_paused = False
 
     def cancel(self) -> None:
         """Stop the watch, and discard the responses that have not been delivered."""
@@ -230,7 +230,7 @@ class Reader:
         if not self.subscriptions:
             return
         stream = self.stream.opened(self._io.now() + OPEN_S)
-        if stream is not None and stream.call.status is None and not stream.call.messages:
+        if stream is not None and self.stream.is_idle(stream):
             wakeup = self._wakeups[0]
             if stream.connection.poll_once(self._io.now() + TICK_S, wakeup.fileno()):
                 with suppress(OSError):
@@ -248,46 +248,24 @@ class Reader:
         if subscription.is_cancelled:
             self._remove(subscription)
         elif state is None:
-            state = self._states[subscription] = self.stream.create(subscription.request)
-            self._by_state[state] = subscription
-            state.on_created = partial(self._created, subscription)
-        elif subscription.is_ahead:
-            self._check_history(subscription)
+            state = self.stream.create(subscription.request, subscription.history)
+            self._states[subscription], self._by_state[state] = state, subscription
+            state.on_created = partial(self._created, subscription, state)
         elif subscription.is_paused and subscription.consumed == subscription.queued:
             subscription.is_paused = False
             self.stream.session.resume(state)
 
-    def _created(self, subscription: Subscription, revision: int) -> None:
-        subscription.unread_revision = subscription.unread_revision or revision + 1
-        if 0 < revision < subscription.highest_revision:
-            subscription.is_ahead = True
-            self.notify(subscription)
-        subscription.highest_revision = max(subscription.highest_revision, revision)
+    def _created(self, subscription: Subscription, state: Watch) -> None:
+        subscription.unread_revision = subscription.unread_revision or state.next_revision
         subscription.started.set()
-
-    def _check_history(self, subscription: Subscription) -> None:
-        """End a watch like a compacted one if the cluster, not only a member, lacks revisions."""
-        channel, key = self._watches.channel, subscription.request.key
-        try:
-            revision = current_revision(channel, key, self._io.now() + 5 * TICK_S)
-        except e.ClientError as error:
-            if e.is_transient(error):
-                self._changed.append(subscription)
-            else:
-                self._fail(subscription, error)
-            return
-        subscription.is_ahead = False
-        self._changed.append(subscription)  # The watch may also be waiting to resume.
-        if 0 < revision < subscription.highest_revision:
-            self._fail(subscription, _compacted(ROLLED_BACK, revision))
 
     def _received(self, subscription: Subscription, update: WatchUpdate) -> None:
         state = update.watch
-        subscription.highest_revision = max(subscription.highest_revision, update.header.revision)
         if update.compact_revision:
             self._fail(subscription, _compacted(update.reason, update.compact_revision))
         elif state is self.stream.rejected:
             self._remove(subscription)
+            subscription.request.start_revision = state.next_revision
             self._watches.add(subscription, rejected_by=self)
         elif update.canceled:
             error = self.stream.fault or cancel_error(update.message)

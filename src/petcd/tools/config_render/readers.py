@@ -22,12 +22,19 @@ from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.watcher import Watcher, is_stop
 from petcd.client.codecs import BYTES
-from petcd.client.errors import COMPACTED, TRANSIENT, ClientError, Compacted, PermissionDenied
+from petcd.client.errors import TRANSIENT, ClientError, Compacted, PermissionDenied
+from petcd.client.history import History
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get
-from petcd.client.v2.errors import ClusterUnavailable, KeysError, V2Failure, is_connecting
+from petcd.client.v2.errors import (
+    ClusterUnavailable,
+    DeadlinePassed,
+    KeysError,
+    V2Failure,
+    is_connecting,
+)
 from petcd.client.v2.keys import Keys, Node
 from petcd.client.watch_session import WatchUpdate
 from petcd.tools.config_render.resources import is_below
@@ -44,6 +51,8 @@ RETRY_S: Final = 1.0
 POLL_S: Final = 2.0
 """The interval for polling the keys through the v2 API. Polling replaces watching if the user may
 read the keys but has no permission to watch their common parent directory."""
+V2_WATCH_S: Final = 30.0
+"""A v2 watch cannot tell a dead member from quiet keys, so it compares the keys after this time."""
 
 
 class Unreachable(Exception):
@@ -246,7 +255,7 @@ class V3Reader:
             for update in updates:
                 if update.canceled:
                     self._close_watcher()
-                    if update.reason == COMPACTED:
+                    if update.compact_revision:
                         return
                     raise WatchCanceled(update.reason)
             if any(self._has_new_change(update) for update in updates):
@@ -267,7 +276,7 @@ class V3Reader:
         self._watcher = Watcher(self._channel, persistent=True, on_break=self._broke)
         for key, end in self._ranges:
             request = WatchCreateRequest(key=key, range_end=end, start_revision=self._revision + 1)
-            self._watcher.create(request)
+            self._watcher.create(request, History(self._revision, summarizes=False))
         return self._watcher
 
 
@@ -283,12 +292,14 @@ class V2Reader:
         self._index = 0
         """The etcd index that the first response reported during the most recent call of `read`.
         `wait` watches for changes after this index."""
+        self._values: dict[str, str] = {}
 
     def read(self) -> dict[str, str]:
         found: dict[str, str] = {}
         self._index, self.revisions = 0, {}
         for key in self._keys:
             found |= self._below(key)
+        self._values = found
         return found
 
     def _below(self, key: str) -> dict[str, str]:
@@ -325,7 +336,14 @@ class V2Reader:
         index = self._index + 1
         while True:
             try:
-                event = self._api.next_event(self._folder, index, True)
+                event = self._api.next_event(
+                    self._folder, index, True, time.monotonic() + V2_WATCH_S
+                )
+            except DeadlinePassed:
+                if not self._is_unchanged():
+                    return
+                index = self._index + 1
+                continue
             except KeysError as error:
                 if error.code == INDEX_CLEARED:
                     return
@@ -342,6 +360,13 @@ class V2Reader:
             index = event.node.modified_index + 1
             if self._is_wanted(event.node):
                 return
+
+    def _is_unchanged(self) -> bool:
+        before = self._values
+        try:
+            return self.read() == before
+        except Unreachable:
+            return False
 
 
 def outermost(keys: Sequence[str]) -> list[str]:

@@ -9,6 +9,7 @@ import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from types import SimpleNamespace
 
 import pytest
 
@@ -22,7 +23,7 @@ from petcd.client.errors import error_of
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
 from petcd.client.transactions import Get
-from petcd.client.v2.errors import ClusterUnavailable, EndpointFailure, KeysError
+from petcd.client.v2.errors import ClusterUnavailable, DeadlinePassed, EndpointFailure, KeysError
 from petcd.tools import config_render
 from petcd.tools.config_render import readers
 from petcd.tools.config_render import renderer as renderer_module
@@ -273,6 +274,24 @@ def test_the_v2_reader_retries_during_an_election() -> None:
     reader = V2Reader(Electing(), 1.0, ["/web"])
     with pytest.raises(Unreachable, match="has no leader"):
         reader.read()
+
+
+def test_a_silent_v2_watch_ends_only_once_the_keys_differ() -> None:
+    values = iter(["1", "1", "2"])
+
+    class Dead:
+        def get(self, *_: object, **__: object) -> SimpleNamespace:
+            node = SimpleNamespace(key="/web", value=next(values), nodes=[], is_dir=False)
+            node.modified_index = 1
+            return SimpleNamespace(index=1, node=node)
+
+        def next_event(self, key: str, index: int, recursive: bool, until: float) -> None:
+            raise DeadlinePassed
+
+    reader = V2Reader(Dead(), 1.0, ["/web"])
+    reader.read()
+    reader.wait()
+    assert not list(values)
 
 
 def test_keys_are_read_again_after_an_outage(

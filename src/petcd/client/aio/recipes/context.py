@@ -50,6 +50,8 @@ class Shared:
         self.batchers: WeakValueDictionary[object, Batcher] = WeakValueDictionary()
         self.key_counts: dict[bytes, tuple[int, int]] = {}
         """The bounds that `KeyCount` remembers, by prefix."""
+        self.highest_token = 0
+        """The highest fencing token of a lock or a leadership that the client has held."""
         self.take_unimplemented_until = -inf
         """Until when queues assume that the member lacks the Take RPC."""
 

@@ -99,6 +99,7 @@ class Waiter:
         self._on_lost = on_lost
         self._is_optional = is_optional
         self._lease: AsyncLease | None = None
+        self._token_floor = 0
 
     async def take(self, ttl: float) -> Ownership:
         """Join the queue with a lease of `ttl` seconds, and wait until no older key blocks it.
@@ -141,8 +142,15 @@ class Waiter:
             if len(found.ahead) < self._queue.seats:
                 name = to_text(raw.inner(key))
                 self.ownership = Ownership(
-                    self._context, lease, name, revision=since, on_lost=self._on_lost
+                    self._context,
+                    lease,
+                    name,
+                    revision=since,
+                    on_lost=self._on_lost,
+                    token_floor=self._token_floor,
                 )
+                shared = self._context.shared
+                shared.highest_token = max(shared.highest_token, since)
                 if lease.lost:  # `_lost` may have run before there was an ownership to notify.
                     self.ownership = None
                 return self.ownership
@@ -178,7 +186,7 @@ class Waiter:
         await self.wait.event(*watches, wanted=lambda event: event.kv.raw_key in keys)
 
     def _store(self, lease: AsyncLease) -> None:
-        self._lease = lease
+        self._lease, self._token_floor = lease, self._context.shared.highest_token
 
     async def _lost(self, lease: AsyncLease) -> None:
         if self.ownership is None:
@@ -256,8 +264,10 @@ class Holder(Stateful):
 
         Raises:
             RuntimeError: The lock or the leadership was not acquired, or was released.
+            FailedPrecondition: The token is not above one that this client had earlier, as after a
+                restore without a revision bump.
         """
-        return self._held().token
+        return self._held().fencing_token()
 
     @property
     def guard(self) -> Comparison:

@@ -29,6 +29,7 @@ class Ownership:
 
     A put without a lease detaches the key, which would then outlive its owner, so the lease is
     attached again. If another client overwrites the key, `correct` returns the value to keep.
+    `token_floor` is the highest fencing token that the client had before it wrote the key.
     """
 
     def __init__(
@@ -40,6 +41,7 @@ class Ownership:
         revision: int,
         on_lost: Callable[[], object],
         correct: Callable[[KeyValue[Any]], bytes] = lambda pair: pair.raw_value,
+        token_floor: int = 0,
     ) -> None:
         self.correct = correct
         self.lease = lease
@@ -49,6 +51,7 @@ class Ownership:
         """The key's last known modification revision."""
         self.over = context.io.event()
         """Set when the ownership is lost or ended, or the client is closed."""
+        self._token_floor = token_floor
         self._context = context
         self._on_lost = [on_lost]
         """Emptied by the first task or thread that ends the ownership. `pop` is atomic."""
@@ -64,6 +67,20 @@ class Ownership:
     def guard(self) -> Comparison:
         """A transaction condition that holds as long as the key exists."""
         return Key(self.key).create_revision == self.token
+
+    def fencing_token(self) -> int:
+        """Return `token` for use by other systems. Raises FailedPrecondition.
+
+        Within one history, a new key's revision exceeds every earlier revision. The key excludes
+        other holders in any history, so only this use of the token fails.
+        """
+        if self.token <= self._token_floor:
+            raise e.FailedPrecondition(
+                f"the fencing token {self.token} is not above the earlier token "
+                f"{self._token_floor}, because the cluster's history was replaced; restore with "
+                "--bump-revision, or reset the services that check tokens and create a new client"
+            ).during(f"holding {self.key!r}")
+        return self.token
 
     def watch(self, delay_s: float = WATCH_DELAY_S) -> None:
         """Watch the key in the background, starting after `delay_s`."""

@@ -39,16 +39,21 @@ reported until the task has run for this long again, or another process leads.""
 
 
 class Leadership:
-    """One term as the leader. A `Singleton` passes it to its task.
-
-    Attributes:
-        token (int): A fencing token that increases with each term.
-    """
+    """One term as the leader. A `Singleton` passes it to its task."""
 
     def __init__(self, context: RecipeContext[Any], ownership: Ownership) -> None:
-        self.token = ownership.token
         self._context = context
         self._ownership = ownership
+
+    @property
+    def token(self) -> int:
+        """A fencing token that increases with each term.
+
+        Raises:
+            FailedPrecondition: The token is not above one that this client had earlier, as after a
+                restore without a revision bump.
+        """
+        return self._ownership.fencing_token()
 
     @property
     def guard(self) -> Comparison:
