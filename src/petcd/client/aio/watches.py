@@ -33,7 +33,6 @@ from functools import partial
 from math import inf
 from types import TracebackType
 from typing import Any, Self
-from warnings import warn
 
 from petcd.client import errors as e
 from petcd.client.aio.channel import Channel
@@ -495,11 +494,6 @@ class Watch[T](Stateful):
         if (check := self._feed.watcher.session.check) is not None and check.watch is self._state:
             return False
         return self._is_entering and self._state is not None and self._state.id is not None
-
-    def has_news(self) -> bool:
-        """Deprecated. Return whether the watch has buffered events or has ended."""
-        warn("has_news() is deprecated; iterate over the watch", DeprecationWarning, stacklevel=2)
-        return bool(self._events) or self._end is not None or self._is_cancelled
 
     def take(self, update: WatchUpdate) -> None:
         """Buffer an update from the server, and pause the watch if the buffer is full."""
