@@ -35,4 +35,4 @@ EXPOSE 2379 2380
 # The kernel drops a signal to process 1 unless it has a handler, which Python installs too late.
 ENTRYPOINT ["tini", "-s", "--", "python", "-P", "-m", "petcd.cli.container"]
 # Each of these flags applies unless its ETCD_* variable is set.
-CMD ["--defaults", "--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://localhost:2379"]
+CMD ["--defaults", "--require-auth", "--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://localhost:2379"]

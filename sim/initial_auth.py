@@ -86,7 +86,7 @@ class Formation(StaticCluster):
     def _start(self, slot: Slot) -> None:
         has_password = self._is_healed or self.random.random() < 0.8
         password = slot.info.name if has_password else ""
-        slot.config = replace(slot.config, initial_root_password=password)
+        slot.config = replace(slot.config, initial_root_password=password, require_auth=True)
         if not self._is_healed and self.random.random() < 0.7:
             slot.disk.crash_in = self.random.randint(1, 20)
         slot.start()

@@ -10,7 +10,7 @@ CHART = DEPLOY / "helm" / "petcd"
 RELEASED_SIZE = "--set=persistence.size=10Gi"
 # For each file: what its cluster has, and the flag for `helm template`.
 MANIFESTS = {
-    "petcd.yaml": (
+    "insecure/petcd.yaml": (
         "without TLS and authentication",
         f"--values={CHART / 'values-insecure.yaml'}",
     ),

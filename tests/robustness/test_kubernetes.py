@@ -430,7 +430,8 @@ def test_the_image_rejects_a_volume_of_bitnamis_image_until_it_may_take_it_over(
 
     swapped = run(0, 999, ALLOW_NONE_AUTHENTICATION="yes")
     release.wait(lambda: "ETCD_TAKE_OVER" in swapped.log() and not swapped.pid(), "no rejection")
-    advised = run(1, 1001, ETCD_DATA_DIR="/bitnami/etcd/data", ETCD_TAKE_OVER="true")
+    advice = {"ETCD_DATA_DIR": "/bitnami/etcd/data", "ETCD_TAKE_OVER": "true"}
+    advised = run(1, 1001, ALLOW_NONE_AUTHENTICATION="yes", **advice)
     assert "b2xk" in release.keys(advised)
 
 
@@ -499,7 +500,7 @@ def test_the_last_release_upgrades_pod_by_pod(release):
 @on_request
 def test_the_chart_adopts_the_plain_manifests(release):
     release.root_secret = ""
-    apply(release, (DEPLOY / "kubernetes/petcd.yaml").read_text())
+    apply(release, (DEPLOY / "kubernetes/insecure/petcd.yaml").read_text())
     members = release.settle(3)
     adopt = ("install", "petcd", CHART, "--take-ownership", "--server-side=false")
     with pytest.raises(Rejected, match="does not protect an existing cluster"):
@@ -548,7 +549,8 @@ def test_a_new_volume_size_keeps_the_existing_claims(release):
 def test_manifests_apply_over_earlier_ones_with_the_same_volume_size(release):
     for file in MANIFESTS:
         for deploy in (old_chart().parents[1], DEPLOY):
-            text = (deploy / "kubernetes" / file).read_text()
+            name = file if deploy == DEPLOY else file.removeprefix("insecure/")
+            text = (deploy / "kubernetes" / name).read_text()
             apply(release, text.replace("replicas: 3", "replicas: 0"))
     template = ("template", "petcd", CHART, "--set=replicaCount=0", MANIFESTS[file][1])
     with pytest.raises(Rejected, match="updates to statefulset spec"):

@@ -76,7 +76,8 @@ def test_the_plain_manifests_are_generated_and_contain_no_secret(file):
 @pytest.mark.parametrize("file", MANIFESTS)
 def test_the_plain_manifests_keep_their_immutable_claim_template(file):
     def claims(deploy):
-        objects = yaml.safe_load_all((deploy / "kubernetes" / file).read_text())
+        name = file if deploy == DEPLOY else file.removeprefix("insecure/")
+        objects = yaml.safe_load_all((deploy / "kubernetes" / name).read_text())
         return [x["spec"]["volumeClaimTemplates"] for x in objects if x["kind"] == "StatefulSet"]
 
     assert claims(DEPLOY) == claims(extract_release("deploy") / "deploy")

@@ -18,6 +18,11 @@ def has_settings(environment: Mapping[str, str]) -> bool:
     return any(map(os.path.exists, (VOLUME, CONFIG_DIRECTORY))) or bool(_restores(environment))
 
 
+def allows_no_auth(environment: Mapping[str, str]) -> bool:
+    """Return whether the container may start without authentication in Bitnami's image."""
+    return environment.get("ALLOW_NONE_AUTHENTICATION", "").strip().lower() in ("yes", "true", "1")
+
+
 def ignored_settings(
     data_dir: str, environment: Mapping[str, str], *, has_config_file: bool
 ) -> Iterator[str]:

@@ -13,6 +13,9 @@ flag:
 The image's default command uses `--defaults`, so that users can override its flags with ETCD_*
 variables. Passing the flags without `--defaults` would not allow that, because `etcd` rejects a
 flag whose variable is also set.
+
+The default command listens on all addresses, so it has --require-auth. That flag does not apply to
+a user who chooses the listen URLs, as with etcd, or who sets Bitnami's ALLOW_NONE_AUTHENTICATION.
 """
 
 import os
@@ -45,6 +48,8 @@ def etcd_arguments(words: Sequence[str], environment: Mapping[str, str]) -> list
         }
         if "--config-file" in overridden:
             return []
+        if "--listen-client-urls" in overridden or bitnami.allows_no_auth(environment):
+            overridden.add("--require-auth")
         return [word for word in words[1:] if word.partition("=")[0] not in overridden]
     if words[0] in _ETCD:
         return list(words[1:])

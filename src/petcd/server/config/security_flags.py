@@ -227,6 +227,15 @@ AUTH = (
         guard=STRICT,
     ),
     Flag(
+        "require-auth",
+        Kind.BOOL,
+        "false",
+        "Do not start in a cluster without authentication, unless root has run `auth disable`. The "
+        "default is true with a root password.",
+        is_petcd_only=True,
+        guard=STRICT,
+    ),
+    Flag(
         "auth-token",
         Kind.TEXT,
         "simple",

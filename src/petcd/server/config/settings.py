@@ -177,6 +177,7 @@ class ServerConfig(Frozen):
     request_accounting: bool
     lease_checkpoint: bool
     auth: AuthConfig
+    require_auth: bool
     client_tls: TlsSettings
     peer_tls: TlsSettings
     peer_client_tls: TlsSettings
@@ -275,6 +276,8 @@ def _validated(
     notes += reject_unsupported(settings) + notes_on_tls(settings)
     check(settings)
     config, password = build(settings, notes), initial_root_password(settings, environment)
+    if password and "require-auth" not in settings.given:
+        config = replace(config, require_auth=True)
     if password and not (config.join.user or settings.text("join-cert-file")):
         config = replace(config, join=_as_root(config.join, password))
     mistakes = find_mistakes(settings, has_root_password=bool(password))
@@ -369,6 +372,7 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         request_accounting=value("request-accounting"),
         lease_checkpoint=value("enable-lease-checkpoint"),
         auth=auth_config(settings),
+        require_auth=value("require-auth"),
         client_tls=_listener_tls(settings, ""),
         peer_tls=_peer_tls(settings),
         peer_client_tls=_peer_client_tls(settings),

@@ -17,7 +17,10 @@ _CLUSTER_WIDE = (
     *("backup-dir", "backup-retention", "unsafe-no-fsync"),
 )
 # A key file accompanies its certificate. The other flags differ by host, or matter only once.
-_OF_ONE_MEMBER = ("discovery-", "join-", "config-file", "initial-root-", "host-whitelist")
+_OF_ONE_MEMBER = (
+    *("discovery-", "join-", "config-file"),
+    *("initial-root-", "require-auth", "host-whitelist"),
+)
 _KEY_FILES = ("key-file", "peer-key-file", "client-key-file", "peer-client-key-file")
 SET, UNSET = "set", "not set"
 

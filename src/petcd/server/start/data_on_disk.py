@@ -43,6 +43,7 @@ from petcd.server.start.identity import MustRejoin
 from petcd.server.start.join_steps import Joining, JoinRecord, join_link, read_record, write_record
 from petcd.server.start.late_volume import VOLUME_WAIT_S, is_on_own_volume
 from petcd.server.start.opening import Opened
+from petcd.server.start.required_auth import check_restored_data
 from petcd.server.start.restarting import Restart, closed_by, in_thread
 from petcd.server.start.take_over import describe_plan, needs_take_over, settle_take_over, take_over
 from petcd.storage.anchors import Held, show_real_paths
@@ -175,6 +176,7 @@ class DataOnDisk:
                     state.initial, existing = confirm_members(data_dir), first.existing_members
             finally:
                 await peers.close()
+            check_restored_data(config, opened.member)
             files.pop_all()  # The caller closes the files from here on.
         self._files = [f for f in (opened.backend, opened.wal) if isinstance(f, LmdbBackend | Wal)]
         record = read_record(data_dir) if config.join.urls else None

@@ -44,6 +44,7 @@ from petcd.server.start.initial_cluster import (
 )
 from petcd.server.start.opening import Opened
 from petcd.server.start.removed_id import IdRemoved, check_not_removed
+from petcd.server.start.required_auth import check_bootstrap
 from petcd.server.start.versions import (
     CLUSTER_VERSION_MIN,
     MEMBER_VERSION_MIN,
@@ -113,6 +114,7 @@ async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -
             )
     if all(running.cluster_id != identity.ClusterID for running in clusters):
         reject_placeholder(config.errors)
+        check_bootstrap(config)
     return FirstStart(identity, tuple(members), ())
 
 

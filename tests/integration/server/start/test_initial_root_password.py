@@ -151,7 +151,9 @@ def test_an_existing_cluster_is_never_changed_and_an_open_one_is_reported(
     with pytest.raises(RestoreRejected, match="authentication disabled"):
         restore(str(tmp_path / "snapshot"), load_config(b.flags, {}), False, needs_auth=True)
     restore(str(tmp_path / "snapshot"), load_config(b.flags, {}), skip_digest=False)
-    assert b.start(*secure()).ready().has_value()
+    with pytest.raises(ConfigError, match="the restored data has authentication disabled"):
+        b.start(*secure()).run.result(TIMEOUT_S)
+    assert b.start(*secure(), "--require-auth=false").ready().has_value()
     assert c.start(f"--join={a.url}", *secure()).ready().has_value()
     wait_until(lambda: (tmp_path / "log").read_text().count(WARNING) == 3)
 
