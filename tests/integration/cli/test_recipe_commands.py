@@ -1,6 +1,7 @@
 """`petcd queue` and `petcd topic` against a server."""
 
 import io
+import select
 import shlex
 import signal
 import socket
@@ -219,6 +220,26 @@ def test_an_unreachable_cluster_is_reported_within_the_timeout() -> None:
     assert code == 2
     assert err.getvalue().startswith(b"Error: ")
     assert err.getvalue().count(b"\n") == 1
+
+
+@pytest.mark.parametrize("program", [(), ("--", "awk", "1")])
+@pytest.mark.parametrize("words", [("queue", "pull", "q"), ("topic", "pull", "q", "g")])
+@pytest.mark.skipif(sys.platform != "linux", reason="needs the number of bytes in a pipe")
+def test_only_a_job_that_was_read_from_the_pipe_is_acknowledged(
+    command: Run, petcd_server, words: tuple[str, ...], program: tuple[str, ...]
+) -> None:
+    name = "q" if words[0] == "queue" else "q/groups/g"
+    command(*words, "--wait=1ms")
+    command(words[0], "push" if words[0] == "queue" else "publish", "q", *"abcde")
+    flags = [f"--endpoints={petcd_server.endpoint}", "--each", "--attempts=1"]
+    pulling = [sys.executable, "-m", "petcd.cli.petcd", *words, *flags, *program]
+    with subprocess.Popen(pulling, stdout=subprocess.PIPE, bufsize=0) as worker:
+        assert worker.stdout.readline() == b"a\n"
+        assert select.select([worker.stdout], [], [], 60)[0]  # The next job is in the pipe.
+        worker.stdout.close()
+    assert worker.returncode == -signal.SIGPIPE
+    rest = command(*words, "--each", "--attempts=1", "--wait=1ms")[1]
+    assert rest.split() == list("bcde") and "dead 0" in command("queue", "status", name)[1]
 
 
 def test_a_draining_worker_finishes_its_job_on_sigterm(command: Run, petcd_server) -> None:

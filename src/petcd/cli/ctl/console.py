@@ -25,6 +25,10 @@ class Console:
         self._out = out
         self._err = err
 
+    def fileno(self) -> int:
+        """Return the file descriptor of stdout. Raises OSError if it has none."""
+        return self._out.fileno()
+
     def is_terminal(self) -> bool:
         """Return whether stdout is a terminal."""
         return self._out.isatty()

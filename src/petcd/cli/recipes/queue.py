@@ -181,7 +181,8 @@ PULL = Command(
     """
 Waits for a job and runs the command with the job on its stdin. If the command exits with 0, the job
 is complete and is removed from the queue. Otherwise the job is requeued, and `pull` exits with the
-command's exit code. Without a command, the job is printed and counts as complete.
+command's exit code. Without a command, the job is printed and counts as complete. With
+--each and a pipe as stdout, a job is complete only after the pipe's reader has read its output.
 
 Delivery is at-least-once: if a worker dies, its job is redelivered after --ttl, so the command
 should be idempotent. The command's environment contains PETCD_ATTEMPT, which starts at 1, and

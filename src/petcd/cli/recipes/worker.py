@@ -2,7 +2,8 @@
 the job is acknowledged as done.
 
 If the user gives no command, each job is printed and then acknowledged. The current job is requeued
-if stdout is closed or a signal arrives, except for SIGTERM with `--drain`.
+if stdout is closed or a signal arrives, except for SIGTERM with `--drain`. With `--each`, a job is
+acknowledged only after the reader of a pipe has received its output.
 """
 
 import os
@@ -18,6 +19,7 @@ from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.run_command import Failed, check_exit
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.flags import BOOL, DURATION, UINT, Flag
+from petcd.cli.recipes.output_pipe import OutputPipe
 from petcd.client.blocking.recipes.queue import Job, Queue
 from petcd.client.errors import ClientError, OutcomeUnknown
 
@@ -74,17 +76,13 @@ def work(session: Session, queue: Queue[bytes], command: Sequence[str]) -> None:
 
 def _do(session: Session, job: Job[bytes], command: Sequence[str], *, delays: bool) -> None:
     try:
-        if command:
-            _run(command, job)
-        else:
-            session.console.line(job.value)
-            session.console.flush()
+        _process(session, job, command)
     except BaseException as error:
         with suppress(ClientError):  # if requeueing fails, the job is redelivered after --ttl
             if isinstance(error, Failed):
                 job.again(job.retry_delay if delays else 0, error=str(error))
             else:
-                job.again()
+                job.again(count_attempt=not isinstance(error, BrokenPipeError))
         raise
     try:
         is_done = job.done()
@@ -92,6 +90,23 @@ def _do(session: Session, job: Job[bytes], command: Sequence[str], *, delays: bo
         raise Failed(ERROR, f"the job finished, but was not acknowledged: {error}") from None
     if not is_done:
         raise Failed(ERROR, "the job finished after this worker's claim on it had expired")
+
+
+def _process(session: Session, job: Job[bytes], command: Sequence[str]) -> None:
+    """Run the command, or print the job. Raises Failed or BrokenPipeError."""
+    pipe = OutputPipe(session.console)
+    if command:
+        try:
+            _run(command, job)
+        except Failed:
+            pipe.check_open()  # Without a reader, the command would fail for every job.
+            raise
+    else:
+        session.console.line(job.value)
+        session.console.flush()
+    # The caller of a single pull may read only after this process has exited.
+    if session.flags.boolean("each"):
+        pipe.wait_until_read()
 
 
 def _run(command: Sequence[str], job: Job[bytes]) -> None:
