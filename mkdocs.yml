@@ -92,7 +92,6 @@ nav:
       - Failover and leadership: operating/failover.md
       - Overload protection: operating/overload.md
       - Upgrading: operating/upgrading.md
-      - Upgrading from 0.3.0 or earlier: operating/upgrading-early.md
       - Migrate from etcd: operating/migration.md
       - Backups and snapshots: operating/backup.md
       - Restore and undo: operating/restore.md

@@ -167,11 +167,6 @@ def test_each_proxy_forwards_a_write(tmp_path: Path) -> None:
             page.wait_for(f"etcdctl --endpoints 127.0.0.1:{port} put a 1")
 
 
-def test_member_ids_are_checked_for_collisions(tmp_path: Path) -> None:
-    with follow("operating/upgrading-early.md", tmp_path) as page:
-        page.embed_member()
-
-
 def test_usage_and_top_clients_are_reported(tmp_path: Path) -> None:
     with follow("operating/usage.md", tmp_path) as page:
         page.embed_member()

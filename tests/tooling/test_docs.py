@@ -97,16 +97,6 @@ def test_the_site_navigation_lists_every_page() -> None:
     assert set(re.findall(r"[\w/-]+\.md", str(navigation))) == PAGE_NAMES
 
 
-def test_the_upgrade_steps_link_to_the_notes_of_every_earlier_release() -> None:
-    _, *earlier = re.findall(r"^## ([\d.]+)", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
-    notes = "".join(page.read_text() for page in DOCS.glob("operating/upgrading*.md"))
-    described = re.findall(r"^## Upgrade from (.*)", notes, re.MULTILINE)
-    (step,) = re.findall(r"^1\. Read the notes.*", notes, re.MULTILINE)
-    linked = dict(re.findall(r"\[([\d.]+)\]\([\w.-]*#upgrade-from-(\d+)\)", step))
-    assert earlier
-    assert linked == {release: release.replace(".", "") for release in (*earlier, *described)}
-
-
 def test_no_page_recommends_a_copy_that_deletes() -> None:
     """Such a copy erases the remote backup when the local backup is lost."""
     deleting = re.compile(r"(rsync|s3 sync)[^`]* --del|rclone (sync|move)")

@@ -1,6 +1,6 @@
 """The phrases by which `petcd doctor` recognizes why a member waits or has exited.
 
-petcd 0.3.0 and 0.4.0 report a reason for waiting only as text, so these phrases are a protocol. The
+A member reports these reasons as text, so the phrases are a protocol between releases. The
 rest of a message may be reworded, but its phrase must not change.
 """
 

@@ -80,8 +80,6 @@ def _host_commands(member: Surveyed, found: Found) -> list[str]:
             return ["top -b -n 1 | head -n 20", "systemctl cat etcd"]
         case "clock_drift":
             return ["date -u"]
-        case "member_ids_collide":
-            return ["petcd version"]
         case "version_skew":
             return ["etcd --version"]
     return _storage_commands(member, found)

@@ -173,9 +173,7 @@ def _restart_finding(survey: Survey, member: Surveyed) -> Found:
 
 def _check_membership_change(survey: Survey) -> Results:
     reason = survey.leader.known.membership_waiting if survey.leader else ""
-    # petcd 0.3.0 gives these reasons for every voter that is down, without a pending change.
-    routine = [f"{each.id:x}: the member does not respond" for each in survey.voters]
-    if reason and reason not in routine:
+    if reason:
         yield finding("membership_waiting", WARNING, reason=reason)
 
 

@@ -41,8 +41,6 @@ REPAIR_REPORTED_S = 86_400
 ROUND_TRIPS_PER_ELECTION_MIN = 10
 """etcd's tuning guide asks for an election timeout of at least ten round trips."""
 
-# These releases match results to requests by an ID that has only 16 bits of the member ID.
-_SWAPPING_RELEASES = ("petcd 0.2.0", "petcd 0.3.0")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -372,9 +370,7 @@ def _check_tls(survey: Survey, _: Options) -> Results:
 def _has_open_peer_port(survey: Survey, facts: MemberFacts) -> bool:
     """Whether a member authenticates its clients, by login or certificate, but not its peers."""
     uses = {certificate.use for certificate in facts.certificates}
-    # For petcd 0.3.0 and earlier, only the absence of a peer CA shows an open port.
-    is_open = facts.has_open_peer_port or (facts.is_complete and "peer-trusted-ca-file" not in uses)
-    return is_open and bool(survey.has_auth or "trusted-ca-file" in uses)
+    return facts.has_open_peer_port and bool(survey.has_auth or "trusted-ca-file" in uses)
 
 
 def _check_versions(survey: Survey, _: Options) -> Results:
@@ -387,23 +383,6 @@ def _check_versions(survey: Survey, _: Options) -> Results:
     if len(by_version) > 1:
         versions = "; ".join(f"{name} ({names(some)})" for name, some in by_version.items())
         yield finding("version_skew", SETUP, versions=versions)
-    affected = [each for name in _SWAPPING_RELEASES for each in by_version.get(name, ())]
-    yield from _check_id_collisions(survey, affected)
-
-
-def _check_id_collisions(survey: Survey, affected: list[Surveyed]) -> Results:
-    for ending in sorted({each.id & 0xFFFF for each in affected if each.id}):
-        similar = [each for each in survey.members if ending == each.id & 0xFFFF]
-        if len(similar) > 1:
-            old = [each for each in similar if each in affected]
-            yield finding(
-                "member_ids_collide",
-                CRITICAL,
-                *old,
-                ending=f"{ending:04x}",
-                members=names(similar),
-                old=names(old),
-            )
 
 
 def _check_backups(survey: Survey, options: Options) -> Results:

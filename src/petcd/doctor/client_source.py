@@ -372,9 +372,9 @@ class ClientSource:
         # Behind a proxy or a load balancer, the page may be another member's.
         if contact.facts and (status is None or _id_of(status) == contact.member_id):
             return
-        await self._read_older_pages(contact, status)
+        await self._read_etcd_pages(contact, status)
 
-    async def _read_older_pages(self, contact: Contact, status: StatusResponse | None) -> None:
+    async def _read_etcd_pages(self, contact: Contact, status: StatusResponse | None) -> None:
         version, text = await asyncio.gather(
             self.page(contact, "/version"), self.page(contact, "/metrics")
         )

@@ -117,7 +117,7 @@ class Copies:
         """Whether a waiting member has no data, although it is not new."""
         if has_data(member) or not member.is_waiting or member.state.phase == "loading":
             return False
-        if not member.settings:  # petcd 0.3.0 does not describe its data.
+        if not member.settings:  # The member has not described its data.
             return False
         if self._survey.has_quorum and (member.disks.set_aside or member.state.has_leader):
             return False  # The member is rejoining.

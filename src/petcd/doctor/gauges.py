@@ -1,5 +1,4 @@
-"""The metric of each fact. A member writes its metrics from these tables, and `pages` reads the
-facts of an older member back through them."""
+"""The metric of each fact. A member writes its metrics from these tables."""
 
 from collections.abc import Sequence
 from typing import NamedTuple

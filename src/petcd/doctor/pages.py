@@ -1,16 +1,16 @@
 """Reads a member's facts from the HTTP pages on its client URL, which need no login.
 
-    /petcd/state  all facts, also while the member starts; only the state in petcd 0.3.0
-    /readyz       the health check; etcd and older petcd members ignore the parameter `write`
+    /petcd/state  all facts, also while the member starts
+    /readyz       the health check; etcd ignores the parameter `write`
 
-The facts of etcd and of older petcd members come from these pages instead:
+The facts of etcd come from these pages instead:
 
     /version      the etcd version, and the petcd version
-    /metrics      timers, latencies, the quota, certificates and the backup
+    /metrics      the status, latencies and connections
     /debug/vars   etcd's command line, which is the only place where etcd reveals its timers
 
-etcd and petcd 0.1.0 have no metrics for recent latencies, so their histograms are used, which cover
-the time since the member started.
+etcd has no metrics for recent latencies, so its histograms are used, which cover the time since the
+member started.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ import base64
 import json
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from contextlib import suppress
 from math import isfinite
 from typing import Any, NamedTuple
@@ -26,16 +26,13 @@ from urllib.parse import urlencode
 
 from petcd.client.endpoint import AddressError, Endpoint, split_host_port
 from petcd.client.tls import ClientTls
-from petcd.doctor import gauges
 from petcd.doctor.survey import Probe
-from petcd.wire.codec import BOOL, DecodeError, Message
+from petcd.wire.codec import DecodeError
 from petcd.wire.doctor import (
-    BackupFacts,
     CertificateExpiry,
     ConnectedPeers,
     MemberFacts,
     RoundTrip,
-    ScrubFacts,
     StateFacts,
 )
 from petcd.wire.header import ResponseHeader
@@ -87,15 +84,6 @@ class Metrics:
     def integer(self, name: str, scale: int = 1) -> int:
         """Return a metric's value times `scale`, or 0 if the page lacks the metric."""
         return round((self.value(name) or 0) * scale)
-
-    def fill[Facts: Message](self, message: Facts, rows: Sequence[gauges.Gauge]) -> Facts | None:
-        """Set the fields of `message` from their metrics. Return None if the first is missing."""
-        flags = {each.name for each in message.FIELDS if each.kind == BOOL}
-        for row in rows:
-            if self.value(row.name) is not None:
-                value = self.integer(row.name, row.scale)
-                setattr(message, row.field, bool(value) if row.field in flags else value)
-        return None if self.value(rows[0].name) is None else message
 
     def percentiles(self, name: str, label: str = "") -> dict[str, float]:
         """Return a lower bound for the `PERCENTILE` of a histogram, for each value of `label`."""
@@ -222,18 +210,13 @@ def versions_of(text: str) -> MemberFacts:
 def facts_of(version: Page, metrics: Metrics, variables: Page) -> MemberFacts:
     """Return the facts in a member's pages, without its status."""
     facts = versions_of(version.text)
-    facts.is_complete = metrics.fill(facts, gauges.MEMBER) is not None
-    if facts.is_complete:
-        _read_petcd_metrics(facts, metrics)
-        recent = metrics.all(gauges.ROUND_TRIP)
-        trips = {labels.get("To", ""): value for labels, value in recent}
-    else:
+    if not facts.petcd_version:
         facts.heartbeat_ms = _flag(variables, "heartbeat-interval") or HEARTBEAT_MS_DEFAULT
         facts.election_ms = _flag(variables, "election-timeout") or ELECTION_MS_DEFAULT
-        facts.certificates = _presented(version.certificate)
-        sync_s = metrics.percentiles("etcd_disk_wal_fsync_duration_seconds").get("")
-        trips = metrics.percentiles("etcd_network_peer_round_trip_time_seconds", "To")
-        facts.sync_us = None if sync_s is None else round(sync_s * 1e6)
+    facts.certificates = _presented(version.certificate)
+    sync_s = metrics.percentiles("etcd_disk_wal_fsync_duration_seconds").get("")
+    trips = metrics.percentiles("etcd_network_peer_round_trip_time_seconds", "To")
+    facts.sync_us = None if sync_s is None else round(sync_s * 1e6)
     facts.round_trips = [
         RoundTrip(ID=int(peer, 16), time_us=round(time_s * 1e6))
         for peer, time_s in trips.items()
@@ -250,24 +233,6 @@ def _read_connections(facts: MemberFacts, metrics: Metrics) -> None:
     facts.connected = ConnectedPeers(IDs=[int(p, 16) for p in peers if _MEMBER_ID.fullmatch(p)])
     known = [labels for labels, value in metrics.all("etcd_network_known_peers") if value]
     facts.connected.known = sum(each.get("Remote") != each.get("Local") for each in known)
-
-
-def _read_petcd_metrics(facts: MemberFacts, metrics: Metrics) -> None:
-    facts.certificates = [
-        CertificateExpiry(use=labels.get("use", ""), unix_s=max(0, round(value)))
-        for labels, value in metrics.all(gauges.CERTIFICATE_EXPIRY)
-    ]
-    facts.backup = backup_of(metrics)
-    invalid = metrics.all(gauges.INVALID_SETTING)
-    facts.invalid_settings = [labels.get("setting", "") for labels, _ in invalid]
-    for labels, _ in metrics.all(gauges.MEMBERSHIP_WAITING):
-        facts.membership_waiting = labels.get("reason", "")
-    facts.scrub = metrics.fill(ScrubFacts(), gauges.SCRUB)
-
-
-def backup_of(metrics: Metrics) -> BackupFacts | None:
-    """Return the state of a member's backup, or None if the member writes no backup."""
-    return metrics.fill(BackupFacts(), (*gauges.BACKUP, gauges.VERIFICATION))
 
 
 def arguments_of(variables: Page) -> list[str] | None:

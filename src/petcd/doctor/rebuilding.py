@@ -90,7 +90,7 @@ def _count_silent(survey: Survey) -> int:
 
 
 def _has_described_data(member: Surveyed) -> bool:
-    """etcd and petcd 0.3.0 report neither their settings nor their data."""
+    """etcd reports neither its settings nor its data."""
     return bool(member.state.settings) and member.state.phase != "loading"
 
 

@@ -93,7 +93,7 @@ class Recovery:
     def replace(self, members: Sequence[Surveyed], *, is_guess: bool = False) -> Fallback:
         """With `is_guess`, no member has reported a fault of the data, so a command checks it."""
         if not all(each.settings for each, _ in self._survey.responding):
-            return Fallback()  # etcd and older petcd members lack these commands.
+            return Fallback()  # etcd members lack these commands.
         steps = []
         for each in members:
             steps += self._confirm_loss(each) if is_guess else on([each], STOP)

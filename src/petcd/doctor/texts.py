@@ -203,11 +203,6 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Find the largest prefixes. Delete keys, compact the history and defragment, or raise "
         "--quota-backend-bytes. If the quota is below that flag's value, enlarge the disk.",
     ),
-    "member_ids_collide": (
-        "The IDs of the members {members} all end in {ending}. With such IDs, petcd 0.2.0 and "
-        "0.3.0 can give a client the result of another client's write.",
-        "Upgrade {old} to petcd 0.4.0 or later now.",
-    ),
     "backup_disk_nearly_full": (
         "The backup volume of {members} has {free} of {size} left (time until full: {left}).",
         "Enlarge the volume, or free space outside the backup directory. If `petcd backup list` "

@@ -42,14 +42,12 @@ def test_a_comparison_without_an_operator_is_rejected():
         etcd3.Transactions().value("a").build_message()
 
 
-def test_results_still_work_as_in_0_4_0():
+def test_an_absent_sub_message_is_false_and_results_can_be_pickled():
     with petcd.Server() as server, etcd3.client(port=server.port) as client:
         created, updated = (client.put("a", "1", prev_kv=True) for _ in range(2))
         _, (result,) = client.transaction([], [client.transactions.delete("a")])
     assert not created.prev_kv and updated.prev_kv
     assert not result.response_put and result.response_delete_range
-    assert result.which("response") == "response_delete_range"
-    assert etcd3.etcdrpc.PutResponse.decode(updated.encode()) == updated
     assert pickle.loads(pickle.dumps(updated)) == updated
 
 

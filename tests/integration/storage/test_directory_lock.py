@@ -109,7 +109,6 @@ WRITERS = {
     "recover": ("survivor", lambda s, d, w: petcd(
         "recover", "--data-dir", d, "--wal-dir", w)),
     "defrag": ("stopped", lambda s, d, w: utl("defrag", "--data-dir", d)),
-    "remove-checksums": ("stopped", lambda s, d, w: utl("remove-checksums", "--data-dir", d)),
     "verify": ("stopped", lambda s, d, w: utl("verify", "--data-dir", d, "--wal-dir", w)),
     "salvage": ("stopped", lambda s, d, w: utl(
         "snapshot", "salvage", d.with_suffix(".db"), "--data-dir", d, "--wal-dir", w)),
@@ -120,7 +119,7 @@ RIVALS = {name: write for name, (_, write) in WRITERS.items()} | {
     "migrate": lambda s, d, w: utl("migrate", "--data-dir", d, "--target-version=3.5"),
     "member replace": lambda s, d, w: replace(d, w),
 }
-WITHOUT_WAL = ("defrag", "remove-checksums")
+WITHOUT_WAL = ("defrag",)
 
 
 def listing(root):

@@ -36,9 +36,8 @@ def test_setup_advice_changes_the_status_but_not_the_verdict() -> None:
     assert {"data_set_aside", "no_failure_tolerance"} < set(outline(report.findings))
 
 
-def test_a_dead_member_is_one_incident_also_under_a_released_leader() -> None:
+def test_a_dead_member_is_one_incident() -> None:
     leader = up(1)
-    leader.facts.membership_waiting = "3: the member does not respond"
     found = incidents(leader, up(2), down(3))
     assert outline(found) == ["member_unreachable", "+no_failure_tolerance"]
     assert hosts(found[0].commands, "start") == hosts(found[0].fallback, "set-aside") == ["m3"]

@@ -116,27 +116,6 @@ def test_only_a_member_that_passes_its_health_check_counts() -> None:
     assert not {"quorum", "members"} & set(unknown.passed)
 
 
-@pytest.mark.parametrize(
-    ("versions", "advice"),
-    [
-        (("0.3.0", "0.2.0", "0.3.0"), "Upgrade m1, m2 to"),
-        (("0.4.0", "0.3.0", "0.4.0"), "Upgrade m2 to"),
-        (("0.4.0", "0.4.0", "0.3.0"), None),
-    ],
-)
-def test_colliding_member_ids_are_critical_while_an_affected_release_runs(versions, advice) -> None:
-    source = Scripted([5] * 3, [5] * 3, equal)
-    for each, member_id, version in zip(
-        source.members, (0x10AB, 0x7710AB, 3), versions, strict=True
-    ):
-        each.member.ID, each.facts.petcd_version = member_id, version
-    found = list(CHECKS["versions"].run(Survey(source.members), Options()))
-    collisions = [each for each in found if getattr(each, "code", "") == "member_ids_collide"]
-    assert [(each.severity, advice in each.advice) for each in collisions] == (
-        [("critical", True)] if advice else []
-    )
-
-
 def test_hashes_with_different_compaction_points_are_never_compared() -> None:
     report = report_of(Scripted([5] * 3, [5] * 3, lambda n, revision: KeyHash(5, n, n)))
     assert codes(report) == [] and "hashes" not in report.passed
@@ -197,12 +176,11 @@ def test_a_scrub_that_is_a_day_late_is_reported(age_h: int, interval_h: int, is_
     [
         (True, ["peer-trusted-ca-file"], {"is_complete": True}, False),
         (True, ["peer-trusted-ca-file"], {"has_open_peer_port": True}, True),
-        (True, ["peer-cert-file"], {"is_complete": True}, True),
         (False, ["trusted-ca-file"], {"has_open_peer_port": True}, True),
         (False, [], {"has_open_peer_port": True}, False),
         (True, [], {}, False),
     ],
-    ids=["mutual TLS", "also http", "0.3.0", "client certificates", "no authentication", "etcd"],
+    ids=["mutual TLS", "also http", "client certificates", "no authentication", "etcd"],
 )
 def test_an_open_peer_port_is_reported_if_clients_must_authenticate(
     has_auth: bool, uses: list[str], facts: dict, is_reported: bool

@@ -135,7 +135,7 @@ def test_nothing_is_rebuilt_while_a_member_is_still_loading() -> None:
     )
 
 
-def test_a_waiting_released_member_is_not_taken_for_an_empty_one() -> None:
+def test_a_waiting_member_that_reports_no_settings_is_not_taken_for_an_empty_one() -> None:
     facts = pages.facts_in_state('{"state":"waiting","reason":"no leader","raft_running":true}')
     found = incidents(up(1, leader=0), Surveyed(down(2).member, facts), down(3), down(4), down(5))
     assert "member_data_missing" not in outline(found) and not found[0].fallback

@@ -28,11 +28,6 @@ ROOT = Group(
             "Check the storage version for a target etcd version",
             _HERE + "migrate:MIGRATE",
         ),
-        Entry(
-            "remove-checksums",
-            "Convert a data directory back for petcd 0.2.0",
-            _HERE + "checksums:REMOVE",
-        ),
         Entry("set-aside", "Move a stopped member's data aside", _HERE + "set_aside:SET_ASIDE"),
         Group(
             "snapshot",
@@ -46,7 +41,7 @@ ROOT = Group(
                 Entry(
                     "salvage",
                     "Save the intact rows of a corrupt database to a snapshot file",
-                    _HERE + "checksums:SALVAGE",
+                    _HERE + "salvage:SALVAGE",
                 ),
                 Entry(
                     "save",

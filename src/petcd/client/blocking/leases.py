@@ -28,7 +28,6 @@ from functools import partial
 from math import inf
 from types import TracebackType
 from typing import Self
-from warnings import warn
 from weakref import ref
 
 from petcd.client import errors as e
@@ -60,16 +59,7 @@ class Lease(Stateful):
     the `with` block do nothing, and a lease that the parent renews automatically counts as lost.
     """
 
-    def __init__(
-        self,
-        leases: Leases,
-        session: RenewalSession,
-        on_lost: Callable[[Lease], object] | None = None,
-    ) -> None:
-        if on_lost is not None:
-            text = "the constructor's on_lost is deprecated; pass on_lost to client.lease()"
-            warn(text, DeprecationWarning, stacklevel=2)
-        self._on_lost = on_lost
+    def __init__(self, leases: Leases, session: RenewalSession) -> None:
         self._leases = leases
         self._session = session
         leases.sessions.add(ref(session, leases.sessions.discard))
@@ -212,16 +202,7 @@ class Lease(Stateful):
         """Stop renewing the lease, so that it expires after its TTL. `on_lost` is not called."""
         self._stop()
 
-    def tell(self) -> None:
-        """Deprecated. Call the `on_lost` callback now, unless the lease was stopped or revoked."""
-        warn("tell() is deprecated; call the callback directly", DeprecationWarning, stacklevel=2)
-        if self._renewal is not None:
-            self._renewal.report_loss()
-        elif self._on_lost is not None:
-            call_back(self._on_lost, self)
-
     def _stop(self) -> None:
-        self._on_lost = None
         if self._renewal is not None and not self.is_inherited:
             self._renewal.is_stopped = True
             self._leases.forget(self._renewal)

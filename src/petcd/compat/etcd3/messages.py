@@ -6,7 +6,7 @@ is the field's value. An absent sub-message is a new default, which can be modif
 counts as absent until then.
 
 In protobuf, every message is true. Here an absent sub-message is false and equals `None`, because
-applications written for petcd 0.4.0 test `if response.prev_kv:`. That test cannot tell anything
+applications may test `if response.prev_kv:`. That test cannot tell anything
 apart in protobuf, so applications written for python-etcd3 have no reason to contain it.
 
 Source: the reference of protobuf's Python generated code, and its text format specification.
@@ -212,7 +212,7 @@ class Message:
 
     def ByteSize(self) -> int:
         """Return the length of the encoded message."""
-        return len(self.encode())
+        return len(self.SerializeToString())
 
     @classmethod
     def FromString(cls, s: bytes) -> Self:
@@ -226,16 +226,16 @@ class Message:
 
     def MergeFromString(self, serialized: bytes) -> int:
         """Merge an encoded message into this message, and return its length."""
-        self.ParseFromString(self.encode() + serialized)
+        self.ParseFromString(self.SerializeToString() + serialized)
         return len(serialized)
 
     def CopyFrom(self, other_msg: Self) -> None:
         """Replace all fields with copies of those of another message. Raises TypeError."""
-        self.ParseFromString(self._same_type(other_msg).encode())
+        self.ParseFromString(self._same_type(other_msg).SerializeToString())
 
     def MergeFrom(self, other_msg: Self) -> None:
         """Merge another message into this message. Raises TypeError."""
-        self.MergeFromString(self._same_type(other_msg).encode())
+        self.MergeFromString(self._same_type(other_msg).SerializeToString())
 
     def _same_type(self, other: object) -> Self:
         if not isinstance(other, type(self)):
@@ -266,7 +266,7 @@ class Message:
     __hash__ = None  # type: ignore[assignment]
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), (), (self.encode(), self._is_default)
+        return type(self), (), (self.SerializeToString(), self._is_default)
 
     def __setstate__(self, state: tuple[bytes, bool]) -> None:
         self.ParseFromString(state[0])
@@ -274,26 +274,6 @@ class Message:
 
     def __repr__(self) -> str:
         return "".join(f"{line}\n" for line in _lines(self))
-
-    # -- the methods that the messages had in petcd 0.4.0 ------------------------------------------
-
-    def encode(self) -> bytes:
-        """Encode the message, as `SerializeToString` does."""
-        return self.SerializeToString()
-
-    @classmethod
-    def decode(cls, data: bytes) -> Self:
-        """Decode a message, as `FromString` does."""
-        return cls.FromString(data)
-
-    def which(self, oneof: str) -> str:
-        """Return the name of the member of a oneof that is set, or ""."""
-        return next((f.name for f in self.FIELDS if f.oneof == oneof and self._has(f)), "")
-
-    @classmethod
-    def tables(cls) -> Any:
-        """Return the codec tables of the wire message."""
-        return cls._wire.tables()
 
 
 def from_wire[M: "Message"](cls: type[M], wire: codec.Message) -> M:

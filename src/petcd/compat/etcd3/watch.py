@@ -55,10 +55,6 @@ class Watcher:
         request = _request(key, range_end, start_revision, progress_notify, filters, prev_kv)
         return self._start(Subscription(self._watches, request, callback))
 
-    def call_back(self, key: Text, callback: Callback, **options: Any) -> int:
-        """Create a watch as `add_callback` does. This is that method's name in petcd 0.4.0."""
-        return self.add_callback(key, callback, **options)
-
     def begin(
         self,
         key: Text,

@@ -32,7 +32,6 @@ LEVEL = 7
 RECONCILER_LEVEL = 5
 # From this level on, a member publishes its directory ID.
 DIRECTORY_ID_LEVEL = 6
-HISTORY_LEVEL = 7
 
 OPEN, WAITING, REFUSED = range(3)
 

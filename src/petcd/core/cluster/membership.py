@@ -263,14 +263,6 @@ class Membership:
         records = [value.removeprefix(_RETIRED) for _, value in rows if value.startswith(_RETIRED)]
         return [m for m in map(MemberInfo.from_json, records) if not urls.isdisjoint(m.peer_urls)]
 
-    def supports(self, level: int) -> bool:
-        """Whether every member that has started runs petcd with at least this feature level."""
-        return all(
-            level_of(self._kinds.get(member.id, "")) >= level
-            for member in self._members.values()
-            if member.client_urls or member.id in self._kinds
-        )
-
     @property
     def local(self) -> MemberInfo | None:
         """This member's own record, or None after its removal or before it has been added."""

@@ -130,7 +130,7 @@ def restart(
                 advice="remove the flag before you add members",
             )
         if not backend.has_checksums:
-            log.info("adding checksums to the database", undo="etcdutl remove-checksums")
+            log.info("adding checksums to the database")
         add_checksums(data_dir, backend)
         # Building the key index read the whole database. Drop those pages from resident memory.
         backend.release_memory()

@@ -1,11 +1,10 @@
-"""Converts a locked data directory between format 1 and format 2, which adds checksums.
+"""Converts a locked data directory from format 1 to format 2, which adds checksums.
 
 The same copy replaces a database in which only LMDB's bookkeeping is corrupt (see `pages`).
 
 ::
 
-    to format 2     write the new database -> write the format file -> rename the database
-    to format 1     write the new database -> rename the database -> write the format file
+    write the new database -> write the format file -> rename the database
 
 Each step is atomic and synced. The format file says 2 whenever the database has checksums, and this
 release recognizes a database's layout by its contents. A crash at any point therefore leaves a
@@ -31,13 +30,6 @@ def add_checksums(directory: DataDir, backend: LmdbBackend) -> None:
     write_format(directory.member_path)
     if copy is not None:
         backend.switch_to(copy)()
-
-
-def remove_checksums(directory: DataDir, backend: LmdbBackend) -> None:
-    """Verify all rows and convert the directory to format 1. Raises StorageError, OSError."""
-    if backend.has_checksums:
-        backend.switch_to(_write_copy(backend, checksums=False))()
-    write_format(directory.member_path, 1)
 
 
 def rewrite(directory: DataDir, backend: LmdbBackend) -> None:

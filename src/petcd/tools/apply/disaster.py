@@ -121,14 +121,14 @@ class _Recovery:
     # -- choosing ----------------------------------------------------------------------------------
 
     def _read_copies(self) -> dict[str, Copies | None]:
-        """Return the copies by member, or None for a host whose petcd cannot report them."""
+        """Return the copies by member, or None for a host without petcd."""
         self._report("reading the members' data and the backups")
         found = for_each(self._copies_on, self._site.members)
         return {member.name: copies for member, copies in found.items()}
 
     def _copies_on(self, member: Target) -> Copies | None:
         site, selection = self._site, self._selection
-        if site.statuses[member].is_before_0_7:
+        if site.statuses[member].program is not Program.CURRENT:
             return None
         copies = commands.copies(site.login(member), site.files(member), selection.backup_dir)
         if selection.ignores_backups:
@@ -146,8 +146,7 @@ class _Recovery:
                 continue
             if not state.needs_package:
                 raise RecoveryRejected(
-                    f"{member.host} has no petcd, or a petcd before 0.7.0; pass --package FILE, or "
-                    "install the current release there."
+                    f"{member.host} has no petcd; pass --package FILE, or install petcd there."
                 )
             facts = checks.facts[member]
             has_backup = facts.may_have_backup and not self._selection.ignores_backups
@@ -183,9 +182,7 @@ class _Recovery:
             status = site.statuses[retired]
             if not status.has_backup or retired.host in hosts:
                 continue
-            copies = Copies(backup_problem="its petcd is older than 0.7.0")
-            if not status.is_before_0_7:
-                copies = commands.copies(site.login(retired), None, "")
+            copies = commands.copies(site.login(retired), None, "")
             found[f"the retired {retired.name}"] = choice.without_duplicates(copies, members)
         return found
 

@@ -24,11 +24,10 @@ from petcd.tools import ToolError
 
 
 class Program(enum.Enum):
-    """The petcd of a host. An `OUTDATED` one is too old for anything but its own upgrade."""
+    """The petcd of a host."""
 
     UNREACHABLE = enum.auto()
     MISSING = enum.auto()
-    OUTDATED = enum.auto()
     CURRENT = enum.auto()
 
 
@@ -102,15 +101,12 @@ class Step(NamedTuple):
 def plan(states: Sequence[State], listed: Collection[Listed], *, may_create: bool) -> list[Step]:
     """Return the steps in their order. Raises ToolError if no order is safe.
 
-    `listed` is empty unless a member of the description serves clients. While a member's program is
-    outdated, the plan ends with the upgrades, and the caller must plan again after them.
+    `listed` is empty unless a member of the description serves clients.
     """
     members = _reachable_members(states)
     if listed:
         return _RunningCluster(states, listed).plan(members)
     upgrades = _upgrades_without_quorum(members)
-    if _has_outdated(members):
-        return upgrades
     if may_create and not any(state.has_traces for state in states):
         return upgrades + _create_cluster(states)
     # Installed members only wait. A recovery or a restore needs their files.
@@ -122,13 +118,10 @@ def _reachable_members(states: Sequence[State]) -> list[State]:
     reachable = [member for member in members if member.program is not Program.UNREACHABLE]
     for member in reachable:
         if member.program is not Program.CURRENT and not member.needs_package:
-            what = "no petcd" if member.program is Program.MISSING else "a petcd before 0.6.0"
-            raise ToolError(f"{member.target.host} has {what}; pass --package FILE, or install it")
+            raise ToolError(
+                f"{member.target.host} has no petcd; pass --package FILE, or install it"
+            )
     return reachable
-
-
-def _has_outdated(members: Sequence[State]) -> bool:
-    return any(member.program is Program.OUTDATED for member in members)
 
 
 def _upgrades_without_quorum(members: Sequence[State]) -> list[Step]:
@@ -184,23 +177,6 @@ class _RunningCluster:
         serving = [member for member in members if member.is_serving]
         down = [member for member in members if not member.is_serving]
         down.sort(key=lambda member: member.needs_package)  # The package may be why one is down.
-        if _has_outdated(members):
-            self._plan_upgrades(down, serving)
-        else:
-            self._plan_changes(down, serving)
-        return self.steps
-
-    def _plan_upgrades(self, down: Sequence[State], serving: Sequence[State]) -> None:
-        for member in down:
-            if member.program is Program.OUTDATED:
-                self._upgrade(member)
-                return
-            if member.target in self.listed:
-                self._start(member)
-        for member in serving:
-            self._upgrade(member)
-
-    def _plan_changes(self, down: Sequence[State], serving: Sequence[State]) -> None:
         for member in self.retired:
             if not member.is_serving:
                 self._remove(member.target)
@@ -212,6 +188,7 @@ class _RunningCluster:
             self._update(member)
         for member in list(self.retired):
             self._retire(member)
+        return self.steps
 
     def _start(self, member: State) -> None:
         target = member.target

@@ -76,7 +76,7 @@ def differences(site: Site, survey: Survey) -> list[str]:
             "these settings were edited on a host:\n"
             + "".join(f"  {edit}\n" for edit in survey.edits)
             + "To keep an edit, make the same edit in members/NAME/etcd.yaml of the directory. To "
-            "undo the edits, run `petcd apply --discard-edits`, which needs 0.7.0 on the hosts."
+            "undo the edits, run `petcd apply --discard-edits`."
         )
     if versions := _differing_versions(site):
         listed = ", ".join(f"{member.name} has {version}" for member, version in versions.items())

@@ -23,7 +23,6 @@ from petcd.base.saved_text import decode
 from petcd.storage.files import OsFiles, make_directory
 from petcd.tools import ToolError
 from petcd.tools.apply import remote
-from petcd.tools.apply.ordering import Program
 from petcd.tools.apply.ssh import Login
 from petcd.tools.cluster_files import description as descriptions
 from petcd.tools.cluster_files import production
@@ -128,8 +127,6 @@ def collect(
 
 def _export(login: Login) -> Export:
     status = remote.status(login)
-    if status.program is Program.OUTDATED:
-        raise ToolError(f"{login.host} has a petcd before 0.6.0; upgrade one host at a time first")
     if not status.name:
         raise ToolError(f"{login.host} has no installed member")
     files = remote.export(login)

@@ -5,7 +5,6 @@ The admin machine needs only SSH, so requests to the cluster are also sent from 
 
 import io
 import json
-import re
 import shlex
 import tarfile
 from collections.abc import Callable, Mapping
@@ -16,16 +15,14 @@ from petcd.tools import ToolError
 from petcd.tools.apply.ordering import Listed, Program
 from petcd.tools.apply.scripts import script
 from petcd.tools.apply.ssh import Login
-from petcd.tools.cluster_files.settings_file import SettingsFile
 from petcd.tools.cluster_files.stamp import Stamp
+from petcd.version import OLDEST_PEER, is_too_old
 
 Files = Mapping[str, bytes]
 Report = Callable[[str], None]
 
 INSTALL_LOCK = "/run/petcd-install.lock"
 _SHELL_FILE = "/etc/etcd/etcdctl.env"
-_OLD_EDIT = re.compile(r"kept this host's own \S+ in \S+|kept \w+ in \S+, which overrides .*")
-"""The notes with which petcd 0.6.0 reports an edited setting."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +31,7 @@ class Status:
 
     Attributes:
         has_traces: A cluster may have run on the host.
-        broken_links: Pairs of peer URLs, as `petcd doctor` finds them. petcd 0.6.0 reports none.
+        broken_links: Pairs of peer URLs, as `petcd doctor` finds them.
     """
 
     program: Program
@@ -55,11 +52,6 @@ class Status:
     def is_serving(self) -> bool:
         return bool(self.members)
 
-    @property
-    def is_before_0_7(self) -> bool:
-        """Whether `petcd install` lacks --copies, --discard-edits and --check-restart."""
-        return self.program is not Program.CURRENT or self.version.startswith("0.6.")
-
 
 class Preview(NamedTuple):
     """What `petcd install` would do. `edits` are the host's own settings that it would keep."""
@@ -78,7 +70,12 @@ def status(login: Login, files: Files | None = None, timeout_s: float = 900) -> 
     try:
         if kind == "missing":
             return Status(Program.MISSING)
-        return _old_status(login) if kind == "outdated" else _parsed(json.loads(text))
+        if kind == "outdated" or is_too_old((values := json.loads(text))["version"]):
+            raise ToolError(
+                f"{login.host} has a petcd before {OLDEST_PEER}, which this release cannot manage; "
+                "stop etcd on all hosts, install the package on each, and then start etcd on all"
+            )
+        return _parsed(values)
     except (ValueError, LookupError, TypeError) as error:
         raise ToolError(f"{login.host}: cannot read its status: {error}") from None
 
@@ -99,28 +96,10 @@ def _parsed(values: Mapping[str, Any]) -> Status:
         has_traces=any(values[key] for key in traces),
         version=values["version"],
         is_running=values["running"],
-        broken_links=tuple((one, other) for one, other in values.get("broken_links", ())),
-        database_bytes=values.get("database_bytes", 0),
+        broken_links=tuple((one, other) for one, other in values["broken_links"]),
+        database_bytes=values["database_bytes"],
         has_backup=values["has_backup"],
     )
-
-
-def _old_status(login: Login) -> Status:
-    """Read just enough of a host of 0.5.0 to upgrade its package safely."""
-    text = login.run(script("old_configuration"), timeout_s=120)
-    listing = login.run(script("old_members", shell_file=_SHELL_FILE), timeout_s=120)
-    if listing == "unmanaged":
-        raise ToolError(
-            f"{login.host} runs a member of an earlier release without the production setup; "
-            "upgrade the package on one host at a time first"
-        )
-    values = SettingsFile("etcd.yaml", text.encode()).values if text else {}
-    members = tuple(
-        Listed(member.get("name", ""), tuple(member["peerURLs"]), member.get("isLearner", False))
-        for member in (json.loads(listing)["members"] if listing else ())
-    )
-    name, token = (str(values.get(key, "")) for key in ("name", "initial-cluster-token"))
-    return Status(Program.OUTDATED, name, token, members=members)
 
 
 def has_keys(login: Login) -> bool:
@@ -132,9 +111,7 @@ def preview(login: Login, files: Files, discards_edits: bool) -> Preview:
     """Return what `install` would do."""
     command = "petcd install - --dry-run --json" + (" --discard-edits" if discards_edits else "")
     values = json.loads(login.run(command, archive(files)))
-    edits = values.get("edits", [note for note in values["notes"] if _OLD_EDIT.fullmatch(note)])
-    notes = [note for note in values["notes"] if note not in edits]
-    return Preview(values["changes"], values["restarts"], notes, edits)
+    return Preview(values["changes"], values["restarts"], values["notes"], values["edits"])
 
 
 def install(login: Login, files: Files, report: Report, *flags: str) -> None:

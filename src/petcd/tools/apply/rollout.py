@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 
 from petcd.tools import ToolError
 from petcd.tools.apply import outcome, steps
-from petcd.tools.apply.ordering import Action, Program, State, Step, Target, plan
+from petcd.tools.apply.ordering import Action, State, Step, Target, plan
 from petcd.tools.apply.packages import Package
 from petcd.tools.apply.preflight import Links, Preflight
 from petcd.tools.apply.site import Site, for_each
@@ -183,9 +183,7 @@ class Rollout:
             self._report(f"{number}. {step}")
             for line in survey.details.get(step, ()):
                 self._report(f"     {line}")
-        if any(site.statuses[member].program is Program.OUTDATED for member in site.members):
-            self._report("The members' files are compared after the upgrade.")
-        elif not survey.listed and planned[-1].action is not Action.CREATE:
+        if not survey.listed and planned[-1].action is not Action.CREATE:
             self._report("No member serves clients, and these steps create no cluster.")
         self._show_restarts(survey, planned)
         for edit in survey.edits:

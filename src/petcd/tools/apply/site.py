@@ -92,7 +92,7 @@ class Site:
         return replace(self._login, host=target.host, user=user, address=address)
 
     def _connect[T](self, target: Target, use: Callable[[Login], T]) -> T:
-        """Without --ssh, fall back to root, the only login that scripts for 0.5.0 have set up.
+        """Without --ssh, fall back to root.
 
         The user has not asked for root, so that attempt never prompts.
         """

@@ -62,8 +62,7 @@ class Steps:
                 self._check_restart(target)
                 self._install_package(target, survey.upgrades.get(target, ""))
             case Action.INSTALL:
-                discards = self._discards_edits and not site.statuses[target].is_before_0_7
-                flags = ["--discard-edits"] if discards else []
+                flags = ["--discard-edits"] if self._discards_edits else []
                 remote.install(login, site.files(target), self.progress, *flags)
             case Action.CREATE:
                 self._create(target)
@@ -84,9 +83,8 @@ class Steps:
         self._report(f"    {line}")
 
     def _check_restart(self, target: Target) -> None:
-        """The plan knows who serves, but not who lags or keeps restarting. 0.6.0 cannot tell."""
-        status = self._site.statuses[target]
-        if status.is_serving and not status.is_before_0_7:
+        """The plan knows who serves, but not who lags or keeps restarting."""
+        if self._site.statuses[target].is_serving:
             remote.check_restart(self._site.login(target), self.progress)
 
     def _install_package(self, target: Target, previous: str) -> None:

@@ -88,8 +88,7 @@ def _state(site: Site, target: Target) -> State:
 
 
 def _preview(site: Site, member: Target, discards_edits: bool) -> Preview:
-    discards = discards_edits and not site.statuses[member].is_before_0_7
-    return remote.preview(site.login(member), site.files(member), discards)
+    return remote.preview(site.login(member), site.files(member), discards_edits)
 
 
 def _can_preview(site: Site, member: Target) -> bool:
@@ -120,9 +119,7 @@ def _with_package(state: State, comparison: Comparison, survey: Survey) -> State
 
 
 def _compare_packages(site: Site, package: Package) -> dict[Target, Comparison]:
-    outdated = [host for host in site.retired if site.statuses[host].program is Program.OUTDATED]
-    targets = [*site.reachable(), *outdated]
-    comparisons = for_each(lambda target: package.compare(site.login(target)), targets)
+    comparisons = for_each(lambda target: package.compare(site.login(target)), site.reachable())
     for target, comparison in comparisons.items():
         if comparison.is_downgrade and not _may_downgrade(site, target, comparisons):
             raise ToolError(

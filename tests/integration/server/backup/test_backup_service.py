@@ -12,9 +12,7 @@ from dataclasses import replace
 import pytest
 
 from petcd import Client, Put
-from petcd.base.prometheus import text_of
 from petcd.cli import petcd_runner
-from petcd.doctor.pages import Metrics, backup_of
 from petcd.errors import OutcomeUnknown
 from petcd.server.backup import capture, continuity, service, stream
 from petcd.server.config.flag_texts import ConfigError
@@ -449,13 +447,3 @@ def test_a_member_with_the_wrong_key_adds_nothing_and_reports_it(site):
 def test_a_missing_key_file_fails_the_start(site):
     with pytest.raises(ConfigError, match=re.escape("--backup-key-file: ")):
         site.start(key_file=str(site.root / "absent"))
-
-
-def test_the_backup_facts_agree_with_the_metrics(site):
-    site.start().put("k", "v")
-    site.wait_for_backup()
-    backup = site.cluster.servers["a"]._backup
-    backup._age_s, backup._failures = lambda: 1.5, 3
-    facts, families = site.cluster.read(lambda: (backup.facts(), backup.families()))
-    assert facts.snapshot_unix_s
-    assert facts == backup_of(Metrics(text_of(families).decode()))

@@ -12,7 +12,7 @@ from petcd.storage.backend import BUCKETS
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import CopyFailed
 from petcd.storage.lmdb.backend import LmdbBackend
-from petcd.storage.lmdb.conversion import add_checksums, remove_checksums
+from petcd.storage.lmdb.conversion import add_checksums
 from tests.support.members.stored_data import unpack
 
 Convert = Callable[[DataDir, LmdbBackend], None]
@@ -27,14 +27,11 @@ def state(path: Path, convert: Convert = lambda *_: None) -> tuple[int, bool, ob
         return number, backend.has_checksums, [[*backend.scan(b, b"", None)] for b in BUCKETS]
 
 
-@pytest.mark.parametrize(
-    ("start", "end", "convert"), [(1, 2, add_checksums), (2, 1, remove_checksums)]
-)
 def test_a_conversion_resumes_after_a_crash(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, start: int, end: int, convert: Convert
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path, crashes, replace = tmp_path / "data", list[Path](), os.replace
-    unpack(f"format-{start}", path)
+    unpack("format-1", path)
     rows = state(path)[2]
 
     def copy_around(old: str, new: str) -> None:
@@ -44,11 +41,11 @@ def test_a_conversion_resumes_after_a_crash(
 
     with monkeypatch.context() as patch:
         patch.setattr(os, "replace", copy_around)
-        state(path, convert)
+        state(path, add_checksums)
     assert len(crashes) == 6
     for crashed in crashes:
         assert state(crashed) in [(1, False, rows), (2, False, rows), (2, True, rows)]
-        assert state(crashed, convert) == (end, end == 2, rows)
+        assert state(crashed, add_checksums) == (2, True, rows)
         assert not list(crashed.glob("member/snap/db.*"))
 
 

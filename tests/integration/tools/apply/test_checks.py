@@ -167,16 +167,6 @@ def test_a_restart_needs_doctor_s_consent_although_all_members_serve(hosts: Host
     assert hosts.restarted == ["h1", "h2", "h3"]
 
 
-def test_a_host_of_0_6_gets_no_flag_that_it_lacks(
-    hosts: Hosts, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(remote, "status", lambda *a: replace(hosts.status(*a), version="0.6.0"))
-    hosts.obstacles["h1"] = "unknown flag"
-    hosts.edits["h1"] = ["max-txn-ops is 5"]
-    assert "needs 0.7.0 on the hosts" in hosts.run("apply --yes --restart --discard-edits", 1)
-    assert len(hosts.restarted) == 3 and hosts.edits
-
-
 def test_data_on_a_host_without_petcd_keeps_a_new_cluster_off_all_hosts(new: Hosts) -> None:
     new.facts["h3"] = Facts(has_data=True)
     assert "h3 has a member's data" in new.run("apply --yes", 1)

@@ -94,8 +94,6 @@ def generated(rng: random.Random) -> Model:
             change = rng.randrange(4)
             state = replace(state, differs=change > 1, restarts=change == 3)
             state = replace(state, needs_restart=change == 1, needs_package=upgrades)
-            if upgrades and rng.random() < 0.3:
-                state = replace(state, program=Program.OUTDATED)
         if number and state.is_serving and rng.random() < 0.15:
             peer = rng.choice(voters)
             if peer.is_serving:

@@ -40,7 +40,6 @@ export const FINDINGS = {
   peer_auth_disabled: ["客户端必须通过身份认证,但以下成员的成员间端口接受任何调用方:{members}。任何能访问成员间端口的人都可以冒充成员,读取和修改数据。", "请设置 --peer-cert-file、--peer-key-file 和 --peer-trusted-ca-file 来代替 --peer-auto-tls,并且只监听 https:// 成员间地址。petcd init 可以生成证书。"],
   client_tls_disabled: ["客户端连接以下成员时未使用 TLS:{members}。键和密码以明文传输。", "请设置 --cert-file 和 --key-file,并使用 https:// 客户端地址。petcd init 可以生成证书。"],
   peer_tls_disabled: ["其他成员连接以下成员时未使用 TLS:{members}。任何能访问成员间端口的人都可以读取和修改数据。", "请设置 --peer-cert-file、--peer-key-file 和 --peer-trusted-ca-file,并使用 https:// 成员间地址。petcd init 可以生成证书。"],
-  member_ids_collide: ["成员 {members} 的 ID 都以 {ending} 结尾。在这种情况下,petcd 0.2.0 和 0.3.0 可能把一个客户端的写入结果返回给另一个客户端。", "请立即将 {old} 升级到 petcd 0.4.0 或更高版本。"],
   version_skew: ["各成员运行的版本不同:{versions}。", "请逐个成员完成升级或迁移。"],
   backup_missing: ["没有成员进行持续备份。", "请在每个成员上设置 --backup-dir。如果您使用其他方式备份,请在运行 petcd doctor 时加上 --skip backups。"],
   scrub_overdue: ["成员 {member} 已有 {age} 没有完整校验数据库。", "请确认 --scrub-interval 不为 0，并在该成员的日志中查找校验失败的记录。"],

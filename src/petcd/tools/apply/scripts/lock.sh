@@ -2,7 +2,7 @@
 # The lock ends with its connection, or after 30 seconds without a heartbeat. Each heartbeat changes
 # the file. A second rollout therefore fails at once beside a live one, and outwaits a dead one.
 # Each heartbeat is acknowledged with an empty line.
-# The file has a process ID, a counter and the owner. Release 0.6.0 writes no owner.
+# The file has a process ID, a counter and the owner.
 : "${lock:?}" "${owner:?}"
 umask 077
 exec 9>>"$lock"
