@@ -74,8 +74,14 @@ class V2WatchClient:
 
     def _heard(self, place: int, body: bytes) -> None:
         history = self._sim.history
-        happened, expirations = event(json.loads(body), self._sim.origin.epoch_s)
-        watch = history.v2_watches[place]
+        said, watch = json.loads(body), history.v2_watches[place]
+        if "errorCode" in said:  # A stream has ended within a revision.
+            return
+        if said["node"].get("dir"):  # The workload writes only files.
+            history.v2_watches[place] = watch._replace(is_split=True)
+            self._next_index = said["node"]["modifiedIndex"] + 1
+            return
+        happened, expirations = event(said, self._sim.origin.epoch_s)
         history.v2_watches[place] = watch._replace(events=(*watch.events, happened))
         history.expirations += expirations
         self._next_index = happened.node.modified + 1
@@ -83,7 +89,8 @@ class V2WatchClient:
     def _refused(self, connection: Connection, place: int, body: bytes) -> None:
         if json.loads(body.split(b" ", 2)[2]).get("errorCode") == CLEARED:
             watches = self._sim.history.v2_watches
-            watches[place] = watches[place]._replace(is_cleared=True)
+            is_split = b"several events" in body
+            watches[place] = watches[place]._replace(is_cleared=not is_split, is_split=is_split)
             self._next_index = 0
         self._lost(connection)
 

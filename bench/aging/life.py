@@ -170,8 +170,8 @@ async def compare(members: int, settings: Settings) -> list[Verdict]:
     is_short = settings.days < DAYS_TO_FILL_LOGS
     max_wals = 1 if is_short else MAX_WALS
     flags = (f"--max-wals={max_wals}", "--snapshot-catchup-entries=100") if is_short else ()
-    flags = (*flags, f"--auto-compaction-retention={RETENTION_S}s")  # Otherwise, history grows.
-    layout = Layout(members, flags, settings.python, has_backup=True)
+    retention = f"--auto-compaction-retention={RETENTION_S}s"  # With `auto`, the history grows.
+    layout = Layout(members, (*flags, retention), settings.python, has_backup=True)
     async with asyncio.TaskGroup() as group:
         petcd, etcd = (group.create_task(live(kind, layout, settings)) for kind in ("petcd", ETCD))
     return judge(petcd.result(), etcd.result(), members=members, max_wals=max_wals)

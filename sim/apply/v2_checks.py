@@ -100,9 +100,9 @@ def check_polls(watchers: V2Watchers, events: Sequence[Event]) -> None:
     revision, skipped = events[0].index if events else 0, 0
     for expected in events[:POLLS_MAX]:
         received: list[Event | None] = []
-        watch = watchers.add(b"/", True, False, revision, received.append, skipped)
+        watchers.add(b"/", True, False, revision, received.append, skipped)
         while watchers.catch_up_step():
             pass
         if repr(received) != repr([expected]):
             raise InvariantViolation("a poll differs from a live watch", f"{received}, {expected}")
-        revision, skipped = expected.index + (not watch.told), watch.told
+        revision, skipped = expected.index, skipped + 1 if expected.index == revision else 1

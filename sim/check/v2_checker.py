@@ -91,11 +91,16 @@ def _look_at(
         if watch.wait_index > compacted:
             return Violation("a v2 watch was cleared without a compaction", str(watch))
         return None
-    if not watch.began_at:
+    if not watch.began_at and not watch.is_split:
         return None
     first = watch.wait_index or watch.began_at + 1
     due = [event for event in events if event.node.modified >= first]
     if not watch.stream:
+        is_split = len(due) > 1 and due[0].node.modified == due[1].node.modified
+        if watch.key == EVERYTHING and is_split and watch.events:
+            return _violation(watch, "a v2 watch missed an event", f"{due[1]} is unreachable")
+        if watch.is_split and not is_split:
+            return _violation(watch, "a v2 watch was cleared without a compaction", "one event")
         due = due[:1]
     if len(watch.events) > len(due):
         extra = watch.events[len(due)]

@@ -107,3 +107,4 @@ class V2Watch(NamedTuple):
     began_at: int = 0
     events: tuple[V2Response, ...] = ()
     is_cleared: bool = False
+    is_split: bool = False  # whether the member reported that the next index has several events

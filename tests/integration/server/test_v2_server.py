@@ -5,8 +5,6 @@ import json
 import threading
 import time
 
-import pytest
-
 from petcd.wire import kv, lease
 
 KV = b"/etcdserverpb.KV/"
@@ -141,40 +139,6 @@ def test_compaction_removes_the_notes_and_old_watches_get_401(start):
     assert (status, headers["X-Etcd-Index"], body["errorCode"]) == (400, "7", 401)
     assert body["cause"] == "the requested history has been cleared [8/3]"
     assert ask(member, "GET", "/k")[2]["node"]["createdIndex"] == 2
-
-
-def polls(connection, path: str, index: int, count: int) -> list[str]:
-    """The events of a client that long-polls again after each event, on one connection."""
-    seen = []
-    for _ in range(count):
-        connection.request("GET", f"/v2/keys{path}?wait=true&recursive=true&waitIndex={index}")
-        node = json.loads(connection.getresponse().read())["node"]
-        seen.append(node["key"])
-        index = node["modifiedIndex"] + 1
-    return seen
-
-
-@pytest.mark.parametrize("is_waiting", [False, True])
-def test_long_polls_on_one_connection_get_all_events_of_a_transaction(start, is_waiting):
-    member = start()
-    puts = [kv.PutRequest(key=key) for key in (b"/w/1", b"/other", b"/w/2", b"/w/3")]
-    request = kv.TxnRequest(success=[kv.RequestOp(request_put=put) for put in puts])
-    seen = []
-    connection = http.client.HTTPConnection(*member.address, timeout=10)
-    poll = threading.Thread(target=lambda: seen.extend(polls(connection, "/w", 2, 4)))
-    if is_waiting:
-        poll.start()
-        while not member.server.engine.member.applier.v2.stats.watchers:
-            time.sleep(0.001)
-    member.call(KV + b"Txn", request, kv.TxnResponse)
-    member.call(KV + b"Put", kv.PutRequest(key=b"/w/4"), kv.PutResponse)
-    if not is_waiting:
-        poll.start()
-    poll.join(10)
-    connection.close()
-    assert seen == ["/w/1", "/w/2", "/w/3", "/w/4"]
-    # A client that comes back on another connection may have had them all.
-    assert ask(member, "GET", "/w?wait=true&recursive=true&waitIndex=3")[2]["node"]["key"] == "/w/4"
 
 
 def test_a_file_that_is_read_again_shows_every_write_of_either_api(start):

@@ -39,16 +39,15 @@ _NS_PER_S: Final = 1_000_000_000
 class KeysRequest:
     """A parsed request. The constructor raises KeysError if a parameter is invalid.
 
-    `path` is the key's path without empty, `.` or `..` segments. `peer` is the client's address,
-    which identifies its connection. `ttl_s`, `prev_exist` and `refresh` are None if the request
-    omits them.
+    `path` is the key's path without empty, `.` or `..` segments. `events_seen` (see
+    `watching`), `ttl_s`, `prev_exist` and `refresh` are None if the request omits them.
     """
 
     __slots__ = (
+        "events_seen",
         "is_dir",
         "no_value",
         "path",
-        "peer",
         "prev_exist",
         "prev_index",
         "prev_value",
@@ -72,12 +71,12 @@ class KeysRequest:
         if form.error is not None:
             raise KeysError(INVALID_FORM, form.error)
         self.path = path
-        self.peer = request.peer
         self.prev_index = _index(form, b"prevIndex")
         self.wait_index = _index(form, b"waitIndex")
         self.recursive = _flag(form, b"recursive")
         _flag(form, b"sorted")  # only validated; listings are always sorted
         self.wait = _flag(form, b"wait")
+        self.events_seen = _events_seen(request) if self.wait else None
         self.is_dir = _flag(form, b"dir")
         self.quorum = _flag(form, b"quorum")
         self.stream = _flag(form, b"stream")
@@ -123,6 +122,13 @@ class KeysRequest:
 
 def _text(raw: bytes) -> str:
     return raw.decode("utf-8", "surrogateescape")
+
+
+def _events_seen(request: HttpRequest) -> int | None:
+    text = request.header(b"x-petcd-events-seen")
+    if text is not None and not (text.isdigit() and len(text) < 19):
+        raise KeysError(INVALID_FIELD, 'invalid value for "X-Petcd-Events-Seen"')
+    return None if text is None else int(text)
 
 
 def _index(form: Form, name: bytes) -> int:

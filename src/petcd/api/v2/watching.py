@@ -1,15 +1,24 @@
 """Long-poll and streaming watches of /v2/keys.
 
-The server sends the response headers immediately, with the index at which the watch began. In a
-long poll, the first event completes the response. With stream=true, the server sends one event per
-line until either side closes the connection. The server ends a slow client's stream once more than
-QUEUED_BYTES_MAX bytes are queued for it (etcd's limit is 100 events). The client can then resume
-with waitIndex. When the member stops, the response ends without an event and the client retries.
+The server sends the response headers before the first event, with the index at which the watch
+began. In a long poll, the first event completes the response. With stream=true, the server sends
+one event per line until either side closes the connection. The server ends a slow client's stream
+once more than QUEUED_BYTES_MAX bytes are queued for it (etcd's limit is 100 events). The client can
+then resume with waitIndex. When the member stops, the response ends without an event and the client
+retries.
 
-A v3 transaction can produce several events with the same index N, but a long poll returns only one
-event. If the client then polls with waitIndex=N+1 on the same connection, the server first returns
-the remaining events of index N, one per poll. If that poll arrives on a new connection, the server
-cannot tell which events of index N the client has seen, so it skips the remaining ones.
+A v3 write can produce several events with the same index N. etcd's clients continue at N+1 after
+one event, and so do clients that have just read the directory, so no server can tell which events
+such a poll still needs. The server therefore never hands out a part of a revision silently:
+
+* A long poll whose next index has several events fails with error 401, after which etcd's clients
+  read the directory again. A poll that has history to read gets its headers only after that read.
+* If the headers are already sent, the poll gets an `update` of its directory at the index N-1. That
+  wakes the client, and its next poll gets the error. An empty response would not do, because a
+  client without waitIndex would wait again from the current index.
+* A client that sends `X-Petcd-Events-Seen: K` has K events of the index before its waitIndex, and
+  gets the next event. petcd's own client thus receives every event, from any member.
+* A stream that the server ends within a revision has error 401 as its last line.
 
 Many watchers may wait for one event with a large value, so the server encodes an event once for all
 of them.
@@ -20,7 +29,7 @@ gets a new password.
 
 from collections.abc import Callable, Generator, Sequence
 
-from petcd.api.v2.errors import keys_error
+from petcd.api.v2.errors import EVENT_INDEX_CLEARED, KeysError, keys_error
 from petcd.api.v2.go_json import event_json
 from petcd.api.v2.keys_request import KeysRequest
 from petcd.api.v2.responses import Responses
@@ -28,16 +37,12 @@ from petcd.base import steps
 from petcd.core.auth import Identity
 from petcd.core.member.v2.access import V2Access
 from petcd.core.member.v2.errors import HistoryCleared
-from petcd.core.member.v2.nodes import Event
+from petcd.core.member.v2.nodes import UPDATE, Event, Node
 from petcd.core.member.v2.watch import V2Watchers
 from petcd.core.mvcc.store import Store
 from petcd.transport.http import Header, HttpResponder
 
 QUEUED_BYTES_MAX = 1024 * 1024
-# After a long poll returns one of several events with the same index, the server remembers how many
-# of them that connection has received. This is the maximum number of such records. The oldest is
-# dropped first, which rarely matters because most clients poll again promptly.
-LEFT_MAX = 1_000
 
 
 class Watching:
@@ -59,28 +64,44 @@ class Watching:
         self._clock_ns = clock_ns
         self._encoded: Event | None = None  # the most recently encoded event
         self._encoded_json = b""
-        # (connection, path, recursive) -> (index, number of its events already delivered)
-        self._left: dict[tuple[str, bytes, bool], tuple[int, int]] = {}
 
     def watch(
         self, parsed: KeysRequest, respond: HttpResponder, more: Sequence[Header], who: Identity
     ) -> None:
         """Start a watch for the user `who`, whose permission has already been checked."""
+        headers = self._responses.headers(self._store.revision, more)
+        is_started, last_index = False, 0
+
+        def start() -> None:
+            nonlocal is_started
+            if not is_started:
+                is_started = True
+                respond.start(200, headers)
 
         def deliver(event: Event | None) -> None:
-            if event is None:
-                respond.end()
+            nonlocal last_index
+            if watch.split_revision and not is_started:
+                self._responses.fail(respond, self._several(watch.split_revision), more)
                 return
-            respond.write(self._json(self._access.as_watcher(watch.who, event)))
-            if not parsed.stream:
-                if watch.told:
-                    self._leave(parsed, event.index, watch.told)
-                respond.end()
-            elif respond.queued_bytes > QUEUED_BYTES_MAX:
-                self._watchers.remove(watch)
-                respond.end()
+            start()
+            if event is not None and not (
+                parsed.stream and respond.queued_bytes > QUEUED_BYTES_MAX
+            ):
+                last_index = event.index
+                respond.write(self._json(self._access.as_watcher(watch.who, event)))
+                if parsed.stream:
+                    return
+            elif watch.split_revision:
+                before = watch.split_revision - 1
+                directory = Node(parsed.path, None, True, before, 0)
+                respond.write(self._json(Event(UPDATE, directory, None, before)))
+            elif last_index and (event.index == last_index if event else watch.told):
+                respond.write(self._several(last_index).body())
+            self._watchers.remove(watch)
+            respond.end()
 
-        since, told = self._begin(parsed)
+        told = (parsed.events_seen or 0) if parsed.wait_index > 1 else 0
+        since = parsed.wait_index - 1 if told else parsed.wait_index
         try:
             watch = self._watchers.add(
                 parsed.path, parsed.recursive, parsed.stream, since, deliver, told
@@ -89,8 +110,12 @@ class Watching:
             self._responses.fail(respond, keys_error(rejection), more)
             return
         watch.who, watch.password_hash = who, self._access.password_hash(who)
+        watch.takes_one = parsed.recursive and not parsed.stream and parsed.events_seen is None
         respond.on_close = lambda: self._watchers.remove(watch)
-        respond.start(200, self._responses.headers(self._store.revision, more))
+        if watch.takes_one and self._watchers.is_behind(watch):
+            watch.on_live = start
+        else:
+            start()
 
     def recheck_permissions(self) -> Generator[None]:
         """Close each watch whose user has a new password, or may no longer watch its path.
@@ -106,25 +131,9 @@ class Watching:
             if count % steps.STEP_ROWS == 0:
                 yield
 
-    def _begin(self, parsed: KeysRequest) -> tuple[int, int]:
-        """Return the index at which a watch starts, and the number of events to skip at that index.
-
-        The events to skip are those that earlier long polls on the same connection have already
-        returned.
-        """
-        index, told = self._left.pop((parsed.peer, parsed.path, parsed.recursive), (0, 0))
-        if told and parsed.wait_index == index + 1 and index > self._store.compact_revision:
-            return index, told
-        return parsed.wait_index, 0
-
-    def _leave(self, parsed: KeysRequest, index: int, told: int) -> None:
-        """Remember how many events at `index` were sent, so that the next poll gets the rest."""
-        # The record is keyed by the client's address. Clients on a Unix socket have no address, so
-        # nothing is recorded for them.
-        if parsed.peer:
-            self._left[parsed.peer, parsed.path, parsed.recursive] = index, told
-            if len(self._left) > LEFT_MAX:
-                del self._left[next(iter(self._left))]
+    def _several(self, index: int) -> KeysError:
+        cause = f"index {index} has several events; read the directory again, or use stream=true"
+        return KeysError(EVENT_INDEX_CLEARED, cause, self._store.revision)
 
     def _json(self, event: Event) -> bytes:
         """Return an event's JSON.

@@ -87,6 +87,7 @@ class Keys:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
+        self._seen: dict[str, tuple[int, int]] = {}  # by key: the last index, and its event count
 
     def get(
         self,
@@ -167,15 +168,25 @@ class Keys:
     ) -> Event:
         """Wait for the first event on `key` whose index is `wait_index` or higher.
 
-        If `wait_index` is 0, wait for the next change from now on.
+        If `wait_index` is 0, wait for the next change from now on. In petcd, an index can have
+        several events. After one of them, the next index yields the others first.
         """
         query = {"wait": "true", "waitIndex": str(wait_index), "recursive": _flag(recursive)}
-        while True:
-            response = self._cluster.ask(
-                lambda url: _of(url, "GET", key, query), until, long_poll=True
-            )
-            if response.body:
-                return _event(response)
+        index, count = self._seen.get(key, (0, 0))
+        count = count if recursive and wait_index == index + 1 else 0
+
+        def request(url: Url) -> Request:
+            poll = _of(url, "GET", key, query)
+            poll.headers["X-Petcd-Events-Seen"] = str(count)  # etcd ignores it.
+            return poll
+
+        while not (response := self._cluster.ask(request, until, long_poll=True)).body:
+            pass
+        self._seen.pop(key, None)  # After an error, the caller reads the whole directory.
+        event = _event(response)
+        found = event.node.modified_index
+        self._seen[key] = found, count + 1 if found == index else 1
+        return event
 
 
 def _of(

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from petcd.api.v2.keys_request import KeysRequest
-from petcd.api.v2.watching import Watching
+from petcd.api.v2.watching import QUEUED_BYTES_MAX, Watching
 from petcd.core.auth.identity import NOBODY
 from petcd.core.member.v2.nodes import Event, Node
 from petcd.transport.http import HttpRequest
@@ -53,7 +53,10 @@ class WatchedTree:
 
     def add(self, path, recursive, stream, since, deliver, told) -> object:
         self._told.append(deliver)
-        return SimpleNamespace(told=0)
+        return SimpleNamespace(told=0, split_revision=0)
+
+    def remove(self, watch) -> None:
+        pass
 
     def wait(self, query: bytes) -> WaitingClient:
         client = WaitingClient()
@@ -83,6 +86,16 @@ def test_all_watchers_of_an_event_get_the_same_bytes(tree: WatchedTree):
     ]
     assert all(client.lines[0] is clients[0].lines[0] for client in clients)
     assert [client.ended for client in clients] == [1, 1, 1]
+
+
+@pytest.mark.parametrize(("index", "errors"), [(2, [401]), (3, [])])
+def test_a_slow_stream_that_ends_within_a_revision_says_so(tree: WatchedTree, index, errors):
+    client = tree.wait(b"wait=true&stream=true&recursive=true")
+    tree.tell(event(b"1"))
+    client.queued_bytes = QUEUED_BYTES_MAX + 1
+    tree.tell(Event("set", Node(b"/k/2", b"", False, index, index), None, index))
+    assert [json.loads(line)["errorCode"] for line in client.lines[1:]] == errors
+    assert client.ended == 1
 
 
 def test_each_event_of_a_stream_has_its_own_value_and_ttl(tree: WatchedTree):

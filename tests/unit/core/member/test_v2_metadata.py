@@ -172,7 +172,7 @@ def test_long_polls_continue_within_a_transaction(rig, view, is_live):
     while watchers.catch_up_step():
         pass
     assert [event.node.path for event in events] == [b"/a", b"/c", b"/b"]
-    assert [poll.told for poll in polls] == [1, 0] and not watchers.open()
+    assert all(poll.ended for poll in polls) and not watchers.open()
 
 
 def test_a_stream_gets_each_event_once_across_a_snapshot(rig, view):

@@ -19,8 +19,8 @@ watcher can therefore start at any revision above the compacted revision. It can
 compacted revision itself, because events include the previous values, which compaction removed.
 
 Invariants: a watcher receives every event from its start index exactly once, complete and in order.
-If that is impossible, the watcher is closed. Each `catch_up_step` reads a bounded number of
-changes.
+If that is impossible, the watcher is closed. A watcher that `takes_one` is closed before a revision
+that has several events for it. Each `catch_up_step` reads a bounded number of changes.
 
 This module does not handle HTTP and stores no events. Source: etcd's v2 store (watcher hub, event
 history).
@@ -63,6 +63,7 @@ class V2Watch:
     """
 
     __slots__ = (
+        *("on_live", "split_revision", "takes_one"),
         *("deliver", "ended", "history", "next_revision"),
         *("path", "recursive", "stream", "told", "who", "password_hash"),
     )
@@ -83,13 +84,13 @@ class V2Watch:
         self.ended = False
         # Events below this revision were not requested or have been delivered.
         self.next_revision = since
-        # A v3 transaction can produce several events in one revision, but a long poll returns only
-        # one event. Until the watcher delivers an event, `told` is the number of events of
-        # `next_revision` to skip because the client already has them. After a long poll has
-        # received its event, `told` is the number of events that the client now has from that
-        # event's revision, so that its next poll can skip them. It is 0 if that revision cannot
-        # have more events for this watcher.
+        # A v3 transaction can produce several events in one revision. This is the number of events
+        # of `next_revision` to skip, because the client already has them.
         self.told = told
+        # Whether this is a long poll whose client could not request a revision's other events.
+        self.takes_one = False
+        self.split_revision = 0  # The revision with several events that has closed such a poll.
+        self.on_live: Callable[[], None] | None = None  # Called once the watcher has caught up.
         self.history: Iterator[None] | None = None  # The catch-up that is in progress.
         self.who = NOBODY  # The user whose permissions apply.
         self.password_hash: bytes | None = None  # That user's hash when the watcher was added.
@@ -140,8 +141,7 @@ class V2Watchers:
         """Watch `path` from index `since`, or from now if `since` is 0. Raises HistoryCleared.
 
         `told` is the number of events of revision `since` to skip, because the client received them
-        from an earlier watch. Take that number from the earlier watch's `V2Watch.told`. No event is
-        delivered before this method returns.
+        from an earlier watch. No event is delivered before this method returns.
         """
         store = self._store
         oldest = max(store.compact_revision, 0) + 1
@@ -162,11 +162,18 @@ class V2Watchers:
         if watch.ended:
             return
         watch.ended = True
-        watch.deliver, watch.history = _discard, None  # Both refer back to the watch.
+        watch.deliver, watch.history, watch.on_live = _discard, None, None  # They refer back to it.
         self._view.stats.watchers -= 1
         if watch in self._behind:
             del self._behind[watch]
-            return
+        else:
+            self._remove_live(watch)
+
+    def is_behind(self, watch: V2Watch) -> bool:
+        """Return whether a watch still has history to read."""
+        return watch in self._behind
+
+    def _remove_live(self, watch: V2Watch) -> None:
         there = self._live[watch.path]
         del there[watch]
         if not there:
@@ -219,8 +226,15 @@ class V2Watchers:
             return
         event = self._noted_event(change.revision, note) if note else self._plain_event(change)
         for watch in wanting:
-            if not watch.ended:
-                watch.told = int(several and watch.recursive and not watch.stream)
+            if watch.ended:
+                continue
+            told = watch.told if watch.next_revision == change.revision else 0
+            if told or (several and watch.takes_one):  # Only `_offer_steps` counts events.
+                self._remove_live(watch)
+                watch.next_revision, watch.told = change.revision, told
+                self._behind[watch] = None
+                self._signal()
+            else:
                 self._deliver(watch, event)
 
     def notify_large(self, large: LargeRevision) -> None:
@@ -301,6 +315,8 @@ class V2Watchers:
         if not watch.ended and watch.next_revision > self._notified:
             del self._behind[watch]
             self._live.setdefault(watch.path, {})[watch] = None
+            if watch.on_live is not None:
+                watch.on_live()
 
     def _history_steps(self, watch: V2Watch) -> Generator[None]:
         """Deliver a watcher's events up to the last notified revision, or until it closes.
@@ -321,8 +337,8 @@ class V2Watchers:
                 if not is_read:
                     break
             else:
-                # Never move `next_revision` back: the watch may be for a future revision.
-                watch.next_revision = max(watch.next_revision, end)
+                if watch.next_revision < end:  # The watch may be for a future revision.
+                    watch.next_revision, watch.told = end, 0
 
     def _first_relevant(self, watch: V2Watch, end: int) -> int:
         """Return a revision, at most `end`, before which a lagging watcher has no further event.
@@ -342,28 +358,36 @@ class V2Watchers:
     ) -> Generator[None, None, bool]:
         """Deliver the events of one revision. Return False if some changes were left unread."""
         head = list(islice(group, 2))
-        several, note = len(head) > 1, self._view.notes.get(revision)
+        note = self._view.notes.get(revision)
         known, count = watch.told, 0
         if note is not None:
             # The revision has one event, however many keys were deleted with a directory.
             head += islice(group, steps.STEP_REQUESTS)
             if not note.refresh and not known and watch.wants(note.path, _directory_gone(note)):
-                watch.told = int(watch.stream)
+                watch.told = 1
                 self._deliver(watch, self._noted_event(revision, note))
             if budget.spend(_CHANGE_ITEMS * len(head) + len(head[-1].kv) // ITEM_BYTES):
                 yield
             return len(head) <= steps.STEP_REQUESTS
+        only: Change | None = None
         for change in chain(head, group):
             key = change.key
             if key.startswith(watch.path) and paths.is_shown(key) and watch.wants(key, False):
                 count += 1
-                if count > known:
-                    watch.told = count if watch.stream or (several and watch.recursive) else 0
+                if watch.takes_one and count == 1:
+                    only = change
+                elif watch.takes_one:
+                    watch.split_revision = revision
+                    self.end(watch)
+                elif count > known:
+                    watch.told = count
                     self._deliver(watch, self._plain_event(change))
             if watch.ended:
                 break
             if budget.spend(_CHANGE_ITEMS + len(change.kv) // ITEM_BYTES):
                 yield
+        if only is not None and not watch.ended:
+            self._deliver(watch, self._plain_event(only))
         return True
 
     # -- events -------------------------------------------------------------------------------
