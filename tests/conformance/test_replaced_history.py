@@ -72,6 +72,13 @@ def test_a_restore_is_noticed(server, client, stack, petcd_client, tmp_path, tok
     idle = [client.watch("/one"), client.watch(prefix="/range/"), client.watch(prefix="/new/")]
     busy = [client.watch(prefix="/put/"), client.watch("/deleted", only="delete")]
     relisting, untouched = client.watch("/one", compacted="relist"), client.watch("/untouched")
+    topic = client.topic("news")
+    messages = topic.subscribe(after=0)
+    topic.publish("lost")
+    assert next(messages).value == "lost"
+    client["leader/1"] = "lost"
+    leaders = client.election("leader").observe()
+    assert next(leaders).value == "lost"
     client["/put/a"] = "lost"
     del client["/deleted"]
     assert all(watch.next(TIMEOUT_S) for watch in busy)
@@ -90,6 +97,8 @@ def test_a_restore_is_noticed(server, client, stack, petcd_client, tmp_path, tok
     restore(server, tmp_path / "db", token)
     assert "/one" not in client
     client["/one"] = client["/new/a"] = "other"  # The first write repeats all but the value.
+    client["leader/1"] = "other"
+    topic.publish("other")
     with client.lock("job") as lock:
         assert client.transaction(when=[lock.guard], then=[]).succeeded
         with pytest.raises(FailedPrecondition, match=f"the earlier token {old_token}"):
@@ -103,6 +112,11 @@ def test_a_restore_is_noticed(server, client, stack, petcd_client, tmp_path, tok
         with pytest.raises(Compacted, match="history was replaced"):
             watch.next(TIMEOUT_S)
     assert [relisting.next(TIMEOUT_S).kind, relisting.next(TIMEOUT_S).value] == ["reset", "other"]
+    topic.publish("next")
+    client["leader/1"] = "next"
+    assert next(messages).value == "other"
+    client["leader/1"] = "last"
+    assert next(leaders).value == "last"
     client["/untouched"] = "next"
     if token == SAME_TOKEN:  # Both histories agree on this key.
         assert untouched.next(TIMEOUT_S).value == "next"

@@ -57,3 +57,6 @@ ROLE_REVOKE_PERMISSION = b"/etcdserverpb.Auth/RoleRevokePermission"
 
 REQUIRE_LEADER: Metadata = ((b"hasleader", b"true"),)
 """Metadata that makes a request fail, instead of wait, while the cluster has no leader."""
+CHECKS_HISTORY = (b"petcd-checks-history", b"true")
+"""Asks petcd's gRPC proxy to end a watch stream after an outage of the cluster, instead of resuming
+it. The cluster may have been restored, which the client checks when it reconnects."""

@@ -218,7 +218,7 @@ class Watcher:
         try:
             return self.channel.stream(
                 methods.WATCH,
-                methods.REQUIRE_LEADER,
+                (*methods.REQUIRE_LEADER, methods.CHECKS_HISTORY),
                 None if until == INFINITE_S else until,
                 shares_token=self._persistent,
                 wanted=lambda: not self._interrupted,

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from math import inf
 from typing import NamedTuple
 
+from petcd.client.methods import CHECKS_HISTORY
 from petcd.proxy.grpc.forwarding import PROXIED
 from petcd.proxy.grpc.reconnecting_stream import NO_LEADER, ReconnectingStream
 from petcd.proxy.grpc.rewriting import Rewriting
@@ -122,6 +123,8 @@ class _SharedStream:
     def received(self, message: bytes) -> None:
         """Handle a watch response. A response shows that a member is serving the stream, so it also
         resets the timer for the "no leader" error."""
+        if self._report_no_leader_at == inf:
+            self._end_calls_with(CHECKS_HISTORY, "httpproxy: the cluster was unreachable")
         self._report_no_leader_at = None
         self.watches.received(message)
 
@@ -157,9 +160,12 @@ class _SharedStream:
             self._report_no_leader_at = self._time() + NO_LEADER_GRACE_S
         if self._time() < self._report_no_leader_at:
             return
+        self._end_calls_with(NEEDS_LEADER, NO_LEADER)
+
+    def _end_calls_with(self, field: Field, reason: str) -> None:
         for call in list(self._clients):
-            if call.metadata().get(NEEDS_LEADER[0]) == NEEDS_LEADER[1]:
-                call.end(UNAVAILABLE, NO_LEADER)
+            if call.metadata().get(field[0]) == field[1]:
+                call.end(UNAVAILABLE, reason)
 
     def failed(self, code: int, details: str) -> None:
         """End every client's call with the member's permanent error."""

@@ -3,6 +3,7 @@
 import pytest
 
 from petcd.api.v3.watch import CallSink
+from petcd.client.methods import CHECKS_HISTORY
 from petcd.core.mvcc.store import Store
 from petcd.core.mvcc.watch.hub import WatchHub
 from petcd.proxy.grpc import watch_calls
@@ -177,6 +178,29 @@ def test_a_watch_that_requires_a_leader_resumes_after_a_cluster_restart(world, d
                 assert client.call.status is None
                 member.has_leader = True
                 await world.until(lambda: client.revisions == [missed])
+
+    world.run(main())
+
+
+@pytest.mark.parametrize("is_alone", [False, True])
+def test_a_client_that_checks_the_history_reconnects_after_an_outage(world, data, is_alone):
+    async def main():
+        async with world.serving("a") as members:
+            data.serve(members[0])
+            async with (
+                world.grpc_proxying(members) as proxy,
+                world.grpc_client(proxy) as engine,
+            ):
+                checking = Watching(engine, CHECKS_HISTORY)
+                others = [] if is_alone else [Watching(engine)]
+                await world.until(lambda: all(each.responses for each in (checking, *others)))
+                await members[0].stop()
+                await world.until(lambda: not proxy._services.upstreams.available())
+                missed = data.put(b"k")
+                await members[0].start()
+                await world.until(lambda: checking.call.status is not None)
+                assert (checking.call.status, checking.revisions) == (UNAVAILABLE, [])
+                await world.until(lambda: all(each.revisions == [missed] for each in others))
 
     world.run(main())
 

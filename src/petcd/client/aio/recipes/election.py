@@ -15,6 +15,7 @@ from petcd.client import errors as e
 from petcd.client.aio.items import call_back, check_callback, guard_block, guarded_exit
 from petcd.client.aio.lifecycle import Stateful
 from petcd.client.aio.recipes.context import RecipeContext
+from petcd.client.aio.recipes.continuity import record
 from petcd.client.aio.recipes.lock_queue import Holder, LockQueue, Waiter
 from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
 from petcd.client.backoff import Backoff
@@ -221,6 +222,7 @@ class Election[V](Holder, Stateful):
                         leader.raw_key, revision=revision + 1, compacted="relist"
                     )
                     with wait.watching(events):
+                        record(events._history, self._context, leader)
                         async for event in events:
                             if event.kind != "put":
                                 break

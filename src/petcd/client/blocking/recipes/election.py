@@ -16,6 +16,7 @@ from petcd.client.backoff import Backoff
 from petcd.client.blocking.items import call_back, check_callback, guard_block, guarded_exit
 from petcd.client.blocking.lifecycle import Stateful
 from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.continuity import record
 from petcd.client.blocking.recipes.lock_queue import Holder, LockQueue, Waiter
 from petcd.client.blocking.recipes.waiting import GRACE_S, Wait, WaitOver, Waits
 from petcd.client.durations import Duration
@@ -221,6 +222,7 @@ class Election[V](Holder, Stateful):
                         leader.raw_key, revision=revision + 1, compacted="relist"
                     )
                     with wait.watching(events):
+                        record(events._history, self._context, leader)
                         for event in events:
                             if event.kind != "put":
                                 break

@@ -20,6 +20,7 @@ from petcd.client import errors as e
 from petcd.client.blocking.items import guard_block, guarded_exit
 from petcd.client.blocking.lifecycle import Stateful
 from petcd.client.blocking.recipes.context import RecipeContext, check_limits, check_name
+from petcd.client.blocking.recipes.continuity import Continuity, record
 from petcd.client.blocking.recipes.group import Group as Group
 from petcd.client.blocking.recipes.group_list import GroupList
 from petcd.client.blocking.recipes.message_log import MessageLog, Start, advanced, report_skipped
@@ -35,8 +36,8 @@ lazy from petcd.client.blocking.lifecycle import Status
 PAGE_MESSAGES = 500
 """Messages per page when a subscriber replays retained messages."""
 _RESTARTED = (
-    "%s restarts with the oldest retained message: position %d is after the cluster's revision %d, "
-    "as after a reset or restore"
+    "%s restarts with the oldest retained message: position %d is from a history that the cluster "
+    "no longer has, as after a reset or restore"
 )
 
 
@@ -135,7 +136,7 @@ class Topic[V](Stateful):
 
         No message is delivered twice. A message is skipped only if it was trimmed or expired before
         the subscriber read it, which is logged and counted in `Message.skipped`. If the cluster is
-        reset or restored to an earlier revision, the subscription starts again with the oldest
+        reset or restored from a snapshot, the subscription starts again with the oldest
         retained message.
 
         Args:
@@ -154,7 +155,8 @@ class Topic[V](Stateful):
             self._subscriptions.add(wait, has_cleanup=False)
             if closes != self._closes:  # The topic was closed before the first read.
                 return
-            after = reached = wait.retry(start.position)
+            after = wait.retry(start.position)
+            seen = Continuity(self._context, wait, self.messages, after)
             passed, skipped, reader = None, 0, MessageReader(self._log)
             while True:
                 try:
@@ -163,16 +165,18 @@ class Topic[V](Stateful):
                     read = partial(reader.read, after, passed, PAGE_MESSAGES)
                     page, passed, missed = _retry(wait, read)
                     wait.running()
-                    if page.revision < reached:  # A reset or restored cluster reuses positions.
-                        LOGGER.error(_RESTARTED, wait.what, reached, page.revision)
-                        after, reached, passed = 0, 0, None
+                    if not seen.holds():  # A reset or restored cluster reuses positions.
+                        LOGGER.error(_RESTARTED, wait.what, after)
+                        after, passed = 0, None
+                        seen = Continuity(self._context, wait, self.messages, after)
                         continue
-                    reached, skipped = page.revision, skipped + missed
+                    skipped += missed
                     report_skipped(wait.what, missed)
                     if missed and not page:
                         after = page.revision
                     for pair in page:
                         wait.check()
+                        seen.last = pair
                         yield Message(self._context.with_codec(pair), skipped)
                         after, passed, skipped = pair.create_revision, advanced(passed, 1), 0
                     if page.more:
@@ -182,8 +186,9 @@ class Topic[V](Stateful):
                     )
                     # If the watch's next revision is compacted, read the retained messages instead.
                     with wait.watching(watch), suppress(e.Compacted):
+                        record(watch._history, self._context, seen.last)
                         for event in watch:
-                            after = reached = event.revision
+                            after, seen.last = event.revision, event.kv
                             yield Message(self._context.with_codec(event.kv), skipped)
                             passed, skipped = advanced(passed, 1), 0
                 except e.ClientError as error:
