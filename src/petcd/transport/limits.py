@@ -91,15 +91,6 @@ HEADER_CACHE_BLOCK_BYTES_MAX: Final = 4096
 connection."""
 
 # -- abuse -----------------------------------------------------------------------------------------
-RAPID_RESET_AGE_S: Final = 1.0
-"""If a client resets a stream within this many seconds of opening it, and before the server has
-responded, the server counts a "rapid reset". Rapid resets are rate-limited to prevent the attack
-CVE-2023-44487."""
-RAPID_RESETS_BURST: Final = 1000
-"""The allowed burst of rapid resets. A Go client resets all its calls together when their context
-is cancelled. nghttp2 also allows 1000."""
-RAPID_RESETS_PER_S: Final = 50.0
-"""The allowed sustained rate of rapid resets. nghttp2 allows 33 per second."""
 IDLE_FRAMES_MAX: Final = 10_000
 IDLE_FRAMES_WITHIN_S: Final = 60.0
 """A peer may send at most `IDLE_FRAMES_MAX` control frames (SETTINGS, PING, PRIORITY, RST_STREAM,

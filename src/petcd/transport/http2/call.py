@@ -23,6 +23,7 @@ from petcd.transport.buffer_budget import BufferBudget
 from petcd.transport.call_meter import head_of
 from petcd.transport.hpack import Field
 from petcd.transport.http import HttpHandler
+from petcd.transport.http2.abandoned import Abandoned, Tally
 from petcd.transport.http2.compression import CannotInflate, inflate
 from petcd.transport.http2.responses import Http2Responses, ResponseStream
 from petcd.transport.http2.stream import DONE, OPEN, Receiver, prefix_rejection
@@ -62,6 +63,7 @@ class Call(ResponseStream):
     `context`."""
 
     __slots__ = (
+        "abandoned",
         "context",
         "deadline",
         "engine",
@@ -97,6 +99,7 @@ class Call(ResponseStream):
         self.method = method
         self.deadline = deadline
         self.headers_sent = False
+        self.abandoned: Abandoned | None = None
         self.identity: Any = None
         self.message: bytes | None = None
         self.on_cancel: Callable[[], Any] | None = None
@@ -135,10 +138,6 @@ class Call(ResponseStream):
     def has_ended(self) -> bool:
         """Whether the call has finished or was cancelled."""
         return self.state == DONE or self.cancelled
-
-    @property
-    def has_responded(self) -> bool:
-        return self.headers_sent
 
     def metadata(self) -> dict[bytes, bytes]:
         """Return the request metadata, with lower-case names and `-bin` values decoded. For a
@@ -291,7 +290,7 @@ class Call(ResponseStream):
         """Mark the call as cancelled and call `on_cancel`, at most once."""
         if not self.cancelled:
             self.cancelled = True
-            self.engine.caller_left()
+            self.abandoned = self.engine.caller_left()
             callback, self.on_cancel = self.on_cancel, None
             if callback is not None:
                 self.engine.guard(self, callback)
@@ -325,6 +324,7 @@ class Http2Dispatcher(Http2Responses):
     runs the handler of each call, and delays new calls while too much output is unsent."""
 
     __slots__ = (
+        "abandoned",
         "buffers",
         "common_name",
         "held",
@@ -343,6 +343,7 @@ class Http2Dispatcher(Http2Responses):
         self, limits: TransportLimits, peer: str, http_handler: HttpHandler | None
     ) -> None:
         super().__init__()
+        self.abandoned = Tally()
         self.common_name = ""
         self.held: OrderedDict[bytes, Call] = OrderedDict()
         self.http_date: Callable[[], bytes] = no_date
@@ -360,10 +361,11 @@ class Http2Dispatcher(Http2Responses):
         """Whether the connection must stop processing requests, and continue in a later step."""
         return self.share is not None and self.share.is_step_over()
 
-    def caller_left(self) -> None:
-        """Tell the scheduler that a request was cancelled."""
+    def caller_left(self) -> Abandoned:
+        """Tell the scheduler that a request was cancelled. The request must keep the result."""
         if self.share is not None:
             self.share.caller_left()
+        return Abandoned(self.abandoned)
 
     def dispatch(self, call: Call, body: bytes) -> None:
         """Run the handler of a unary call whose request is complete. While too much output is

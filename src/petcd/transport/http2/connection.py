@@ -126,10 +126,6 @@ class Http2Connection(Http2Output):
         processed."""
         return self.last_sid
 
-    def on_stream_error(self) -> None:
-        """Called before a stream is reset for a protocol violation. Raise Http2Error to close the
-        whole connection."""
-
     def on_overfull(self, stream: Stream) -> None:
         """Called when this stream's input makes the connection's buffered bytes exceed
         `KEPT_BYTES_MAX`."""
@@ -487,7 +483,6 @@ class Http2Connection(Http2Output):
 
     def reset(self, stream: Stream, code: int) -> None:
         """Handle a stream error: send RST_STREAM and abort the stream."""
-        self.on_stream_error()
         self.control(f.rst_stream(stream.sid, code))
         if self.idle:
             self.wake()

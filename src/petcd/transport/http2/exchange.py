@@ -14,6 +14,7 @@ from petcd.transport.call_meter import MeteredRequest
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import Header, HttpRequest, RequestBudget, request_name, target_text
 from petcd.transport.http2 import frame_format as f
+from petcd.transport.http2.abandoned import Abandoned
 from petcd.transport.http2.call import Http2Dispatcher
 from petcd.transport.http2.stream import DONE, OPEN, Stream
 
@@ -35,6 +36,7 @@ class Http2Exchange(Stream):
     """One non-gRPC HTTP/2 request and its response. Implements `HttpResponder`."""
 
     __slots__ = (
+        "abandoned",
         "body",
         "closed",
         "engine",
@@ -53,6 +55,7 @@ class Http2Exchange(Stream):
         self.engine = engine
         self.exchanges = exchanges
         self.head = head
+        self.abandoned: Abandoned | None = None
         self.body = bytearray()
         self.closed = False
         self.response_started = False
@@ -81,10 +84,6 @@ class Http2Exchange(Stream):
     def share(self) -> Share | None:
         """The connection's share of the scheduler, or None if the connection has no scheduler."""
         return self.engine.share
-
-    @property
-    def has_responded(self) -> bool:
-        return self.response_started
 
     def feed(self, payload: bytes) -> None:
         self.body += payload
@@ -129,7 +128,7 @@ class Http2Exchange(Stream):
 
     def aborted(self, code: int) -> None:
         self.cancelled = True
-        self.engine.caller_left()
+        self.abandoned = self.engine.caller_left()
         self._close()
 
     def sent(self) -> None:

@@ -18,7 +18,7 @@ Invariants:
   complete request, and its handler has not run.
 
 Other modules parse request headers (`header_cache`), build responses (`responses`), queue output
-(`output`) and detect abuse (`abuse_limits`).
+(`output`), count cancelled calls (`abandoned`) and limit pings (`abuse_limits`).
 """
 
 from collections.abc import Callable
@@ -31,7 +31,7 @@ from petcd.transport import grpc_status as status
 from petcd.transport.http import HttpHandler
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.http2 import timeouts as h2_timeouts
-from petcd.transport.http2.abuse_limits import AbuseLimits
+from petcd.transport.http2.abuse_limits import PingLimit
 from petcd.transport.http2.call import Call, Http2Dispatcher
 from petcd.transport.http2.deadlines import Deadlines
 from petcd.transport.http2.exchange import Exchanges, Http2Exchange, head_name
@@ -89,7 +89,6 @@ class Http2ServerEngine(Http2Dispatcher):
     """
 
     __slots__ = (
-        "abuse",
         "bdp_ack_due",
         "deadlines",
         "exchanges",
@@ -97,12 +96,12 @@ class Http2ServerEngine(Http2Dispatcher):
         "header_cache",
         "max_streams",
         "on_deadline",
+        "pings",
         "preface",
         "router",
         "stop_reason",
         "timeouts",
         "unsent_rejection_bytes",
-        "written_sid",
     )
 
     def __init__(
@@ -122,12 +121,9 @@ class Http2ServerEngine(Http2Dispatcher):
         self.exchanges = Exchanges()
         self.stop_reason = ""
         self.deadlines = Deadlines()
-        self.abuse = AbuseLimits()
+        self.pings = PingLimit()
         self.bdp_ack_due = 0
         """The `message_bytes_sent` at which to acknowledge `BDP_PING`, or 0 if none is pending."""
-        self.written_sid = f.CONNECTION
-        """The newest stream at the last `take_output`. The client cannot have seen a response on a
-        later stream."""
         self.timeouts = ClientTimeouts(limits)
         self.unsent_rejection_bytes = 0
         settings = [
@@ -332,7 +328,7 @@ class Http2ServerEngine(Http2Dispatcher):
         """Open or reject a new stream whose headers have arrived."""
         self.note_traffic()
         method = head.method
-        if method is None or len(self.streams) >= self.max_streams or self.draining:
+        if method is None or self._refuses_streams():
             self._open_other(sid, head)
             return
         deadline = None
@@ -353,12 +349,17 @@ class Http2ServerEngine(Http2Dispatcher):
         self.last_head = head
         self.guard(call, method.handler, call)
 
+    def _refuses_streams(self) -> bool:
+        """Cancelled calls do not count toward an announced limit, as the client cannot see them."""
+        count = len(self.streams)
+        is_full = count + self.abandoned.count >= self.limits.hard_concurrent_streams
+        return is_full or count >= self.max_streams or self.draining
+
     def _open_other(self, sid: bytes, head: RequestHeaders) -> None:
-        if len(self.streams) >= self.max_streams or self.draining:
+        if self._refuses_streams():
             self.control(f.rst_stream(sid, f.REFUSED_STREAM))
             self.note_sent()
         elif head.malformed:
-            self.on_stream_error()
             self.control(f.rst_stream(sid, f.PROTOCOL_ERROR))
         elif head.rejection is not None:
             self._reject(sid, head.rejection)
@@ -380,7 +381,6 @@ class Http2ServerEngine(Http2Dispatcher):
         if self.held:
             self.on_queue_shrunk()
         self.exchanges.begin_iteration(self)
-        self.written_sid = self.last_sid
         self.unsent_rejection_bytes = 0
         if self.bdp_ack_due and (self.queued_bytes or self.message_bytes_sent >= self.bdp_ack_due):
             self._ack_bdp_ping()
@@ -396,11 +396,7 @@ class Http2ServerEngine(Http2Dispatcher):
     def on_reset(self, sid: bytes, code: int) -> None:
         stream = self.streams.get(sid)
         if stream is not None:
-            # Resets of open streams have their own rate limit, so do not also count this RST_STREAM
-            # toward the limit on control frames (`IDLE_FRAMES_MAX`).
-            self.idle_frames -= 1
-            if not stream.has_responded or sid > self.written_sid:
-                self.abuse.reset(stream.started, self.now)
+            self.idle_frames -= 1  # Cancelling a call is ordinary traffic, and no control frame.
             self.abort(stream, code)
 
     def on_goaway(self, last_sid: bytes, code: int, reason: bytes) -> None:
@@ -418,11 +414,8 @@ class Http2ServerEngine(Http2Dispatcher):
 
     def on_ping(self) -> None:
         allowed = self.limits.keepalive_min_time_s if self.streams else PING_IDLE_INTERVAL_S
-        self.abuse.ping(self.sent_since_ping, allowed, self.now)
+        self.pings.ping(self.sent_since_ping, allowed, self.now)
         self.sent_since_ping = False
-
-    def on_stream_error(self) -> None:
-        self.abuse.reset(self.now, self.now)
 
     def on_setting(self, number: int, value: int) -> None:
         if number == f.SETTINGS_HEADER_TABLE_SIZE and value < HEADER_TABLE_BYTES:

@@ -124,11 +124,6 @@ class Stream:
         calls."""
         return False
 
-    @property
-    def has_responded(self) -> bool:
-        """Whether the server has started its response."""
-        return False
-
     def feed(self, payload: bytes) -> None:
         """Consume the payload of a DATA frame."""
         raise NotImplementedError

@@ -10,7 +10,7 @@ import pytest
 
 from petcd.transport.hpack import encode_block
 from petcd.transport.http2 import frame_format as f
-from petcd.transport.limits import IDLE_FRAMES_MAX, RAPID_RESETS_BURST
+from petcd.transport.limits import IDLE_FRAMES_MAX
 from petcd.transport.options import TransportLimits
 lazy from tests.unit.transport.conftest import Service
 
@@ -224,55 +224,50 @@ def test_no_limit_of_streams_is_announced_by_default_as_with_etcd(service: Servi
     assert 3 not in service.client.remote_settings._settings
 
 
-def test_rapid_resets_end_the_connection(service: Service) -> None:
-    for number in range(1, 2 * RAPID_RESETS_BURST + 20, 2):
-        service.engine.receive(headers(number) + f.rst_stream(sid(number), 8), service.now)
-        if service.engine.closed:
-            break
-    assert service.engine.error is not None
-    assert service.engine.error.reason == "too many resets"
-    assert number // 2 == RAPID_RESETS_BURST
+def cancelled_call(number: int) -> bytes:
+    request = headers(number) + f.frame(f.DATA, f.FLAG_END_STREAM, sid(number), bytes(5))
+    return request + f.rst_stream(sid(number), f.CANCEL)
 
 
-@pytest.mark.parametrize("waits_for_response", [False, True])
-def test_a_reset_counts_only_if_the_client_cannot_have_seen_a_response(
-    service: Service, waits_for_response: bool
+def test_any_number_of_cancelled_calls_is_ordinary_traffic(new_service: NewService) -> None:
+    service = new_service(TransportLimits(hard_concurrent_streams=10)).start()
+    for number in range(1, 4 * IDLE_FRAMES_MAX, 2):
+        service.engine.receive(cancelled_call(number), service.now)
+        assert service.calls.pop() is service.cancelled.pop()
+    assert not service.engine.closed and not service.engine.abandoned.count
+
+
+@pytest.mark.parametrize("ending", ["reset", "stream error", "deadline"])
+def test_a_flood_of_cancelled_calls_holds_no_more_than_the_stream_limit(
+    new_service: NewService, ending: str
 ) -> None:
-    block = BLOCK.replace(b"\x10/test.Echo/Later", b"\x0f/test.Echo/Bidi")
-    assert block != BLOCK
-    for number in range(1, 4 * RAPID_RESETS_BURST, 2):
-        request = headers(number, block=block) + f.frame(f.DATA, 0, sid(number), bytes(5))
+    service = new_service(TransportLimits(hard_concurrent_streams=10)).start()
+
+    def start_and_end(number: int) -> None:
+        request = headers(number) + f.frame(f.DATA, f.FLAG_END_STREAM, sid(number), bytes(5))
         service.engine.receive(request, service.now)
-        if waits_for_response:
-            service.engine.take_output()
-        service.engine.receive(f.rst_stream(sid(number), 8), service.now)
-        service.engine.take_output()
-    assert service.engine.closed != waits_for_response
+        if ending == "reset":
+            service.engine.receive(f.rst_stream(sid(number), f.CANCEL), service.now)
+        elif ending == "stream error":
+            service.engine.receive(f.window_update(sid(number), 2**31 - 1), service.now)
+        elif service.engine.streams:
+            service.calls[-1].end(4, "context deadline exceeded")
+
+    for number in range(1, 1000, 2):
+        start_and_end(number)
+    assert len(service.calls) == 10 and not service.engine.streams
+    assert f.rst_stream(sid(999), f.REFUSED_STREAM) in service.engine.take_output()
+    service.calls.clear()
+    service.cancelled.clear()
+    start_and_end(1001)
+    assert len(service.calls) == 1
 
 
-def test_calls_that_are_cancelled_after_a_while_are_no_rapid_resets(service: Service) -> None:
-    for number in range(1, 20_001, 2):
-        service.engine.receive(headers(number), service.now)
-    service.now += 5.0
-    for number in range(1, 20_001, 2):
-        service.engine.receive(f.rst_stream(sid(number), 8), service.now)
-    assert not service.engine.closed and not service.engine.streams
-
-
-def test_occasional_cancellations_are_allowed(service: Service) -> None:
-    for number in range(1, 20_001, 2):
-        service.now += 0.05
-        service.engine.receive(headers(number) + f.rst_stream(sid(number), 8), service.now)
-    assert not service.engine.closed
-
-
-def test_malformed_requests_count_as_resets(service: Service) -> None:
-    bad = encode_block(STREAM_ERRORS["no path"])
-    for number in range(1, 2 * RAPID_RESETS_BURST + 20, 2):
-        service.engine.receive(headers(number, 5, bad), service.now)
-        service.engine.take_output()
-    assert service.engine.error is not None
-    assert service.engine.error.reason == "too many resets"
+def test_cancelled_calls_do_not_use_the_announced_stream_limit(new_service: NewService) -> None:
+    service = new_service(TransportLimits(max_concurrent_streams=2)).start()
+    for number in range(1, 20, 2):
+        service.engine.receive(cancelled_call(number), service.now)
+    assert len(service.calls) == 10
 
 
 FLOODS = {

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http2 import frame_format as f
-from petcd.transport.limits import KEPT_BYTES_MAX, RAPID_RESETS_BURST
+from petcd.transport.limits import KEPT_BYTES_MAX
 from petcd.transport.options import TransportLimits
 lazy from tests.unit.transport.conftest import Service
 
@@ -263,14 +263,3 @@ def test_requests_that_wait_for_buffer_space_are_bounded_and_forgotten_with_thei
     for _ in range(count):
         service.exchange()
     assert len(site.requests) == count and service.engine.kept_bytes == 0
-
-
-def test_aborted_responses_do_not_count_against_the_client(new_service: NewService) -> None:
-    site = Site()
-    service = new_service(http=site).start()
-    for number in range(RAPID_RESETS_BURST + 1):
-        answer = service.request(fields("GET", "/x"))
-        site.responders[number].start(200, [])
-        site.responders[number].cut()
-        service.exchange()
-        assert answer.reset == f.INTERNAL_ERROR
