@@ -3,7 +3,7 @@
 import argparse
 from collections.abc import Callable
 
-from bench.failover import busy_host, failed_writes, joining, leader_kills, leadership
+from bench.failover import busy_host, failed_requests, joining, leader_kills, leadership
 from bench.failover.scenario import Scenario, Setup, Skipped
 from bench.h2load import LoadFailed
 from bench.scenario_options import scenario_options
@@ -12,9 +12,10 @@ from testkit.servers import ServerFailed
 
 SCENARIOS: dict[str, Scenario] = {
     "kill": leader_kills.kill,
-    "writes-kill": failed_writes.writes_kill,
-    "writes-freeze": failed_writes.writes_freeze,
-    "writes-partition": failed_writes.writes_partition,
+    "requests-kill": failed_requests.requests_kill,
+    "requests-freeze": failed_requests.requests_freeze,
+    "requests-partition": failed_requests.requests_partition,
+    "requests-reset": failed_requests.requests_reset,
     "slow-disk": leadership.slow_disk,
     "preferred-member": leadership.preferred_member,
     "busy-host": busy_host.busy_host,

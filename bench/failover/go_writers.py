@@ -1,4 +1,4 @@
-"""Runs the writers of the Go program in `go_puts`, and checks their keys against the store."""
+"""Runs the writers of the Go program in `go_requests`, and checks their keys against the store."""
 
 import asyncio
 import contextlib
@@ -12,19 +12,22 @@ from typing import NamedTuple
 from bench.h2load import LoadFailed
 from petcd.wire.kv import KeyValue
 
-SOURCE = Path(__file__).parent / "go_puts"
+SOURCE = Path(__file__).parent / "go_requests"
 
 
 @dataclass
 class Writes:
-    """The keys of the acknowledged puts, and the number of failed puts by error message."""
+    """The keys of the acknowledged puts, and the failed requests by kind and error message."""
 
     acknowledged: set[bytes] = field(default_factory=set)
     errors: Counter[str] = field(default_factory=Counter)
+    requests: int = 0
+    sessions: int = 0
+    lost_sessions: int = 0
 
     def text(self) -> str:
-        failed = self.errors.total()
-        text = f"{failed} of {failed + len(self.acknowledged):,} failed"
+        text = f"{self.lost_sessions} of {self.sessions} sessions lost, "
+        text += f"{self.errors.total()} of {self.requests:,} requests failed"
         reasons = ", ".join(f'{count} "{error}"' for error, count in self.errors.most_common())
         return f"{text} ({reasons})" if reasons else text
 
@@ -54,7 +57,7 @@ def violations(acknowledged: set[bytes], stores: Iterable[Sequence[KeyValue]]) -
 
 
 class GoProcess:
-    """A running `go_puts`. Create it with `start`."""
+    """A running `go_requests`. Create it with `start`."""
 
     def __init__(self, process: asyncio.subprocess.Process, writers: list[Writers]) -> None:
         self._process = process
@@ -85,6 +88,9 @@ class GoProcess:
         for writer, outcomes in zip(self._writers, json.loads(output), strict=True):
             writer.writes.acknowledged.update(key.encode() for key in outcomes["acknowledged"])
             writer.writes.errors.update(outcomes["errors"])
+            writer.writes.requests += outcomes["requests"]
+            writer.writes.sessions += 1
+            writer.writes.lost_sessions += outcomes["lost_session"]
 
     async def kill(self) -> None:
         with contextlib.suppress(ProcessLookupError):

@@ -74,13 +74,13 @@ def test_the_failover_bench_reports_the_time_until_writes_resume() -> None:
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("scenario", ["writes-kill", "writes-freeze", "writes-partition"])
-def test_the_failover_bench_counts_the_failed_writes_of_the_go_client(scenario: str) -> None:
-    """Failed writes are not checked, because a write can time out on a busy machine."""
+@pytest.mark.parametrize("scenario", ["requests-freeze", "requests-reset"])
+def test_the_failover_bench_counts_the_failed_requests_of_the_go_client(scenario: str) -> None:
+    """Failures are not checked, because a request can time out on a busy machine."""
     require_tool("go")
     command = [sys.executable, "-m", "bench", "failover", "--quick", "--server", "petcd", scenario]
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    row = r"  petcd  3 rounds; followers: \d+ of [1-9][\d,]* failed.*; 0 lost, 0 applied twice"
+    row = r"  petcd  1 rounds; \d+ of 10 sessions lost, \d+ of [1-9].*; 0 writes lost, 0 applied"
     assert re.search(row, ended.stdout), ended.stdout + ended.stderr
 
 

@@ -18,6 +18,6 @@ def test_a_failed_put_may_be_applied_once_but_not_twice() -> None:
     assert violations({b"a"}, [store(a=2, once=1, twice=2)]) == (set(), {b"a", b"twice"})
 
 
-def test_the_total_includes_the_failed_puts() -> None:
-    writes = Writes({b"a"}, Counter({"timed out": 2}))
-    assert writes.text() == '2 of 3 failed (2 "timed out")'
+def test_the_report_has_the_lost_sessions_and_the_failed_requests() -> None:
+    writes = Writes({b"a"}, Counter({"get: timed out": 2}), 3, sessions=4, lost_sessions=1)
+    assert writes.text() == '1 of 4 sessions lost, 2 of 3 requests failed (2 "get: timed out")'

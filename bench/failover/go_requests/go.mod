@@ -1,4 +1,4 @@
-module go_puts
+module go_requests
 
 go 1.27.0
 
