@@ -102,7 +102,6 @@ TINY_VALUES: dict[str, dict[str, tuple[int, ...]]] = {
         "BACKLOG_MAX": (1, 4),
     },
     "core.mvcc.watch.ranges": {"PREFIX_LENGTHS_MAX": (0, 1)},
-    "core.raft.replay_window": {"WINDOW_MESSAGES": (2, 8)},
     "core.raft.replica": {"MESSAGE_BYTES_MAX": (1, 1, 300), "INFLIGHT_MESSAGES_MAX": (2, 4, 16)},
     "server.cycle.applying": {"PAUSED_MAX": (2, 20)},
     "server.cycle.leadership_transfer": {"KEPT_MAX": (1, 3), "KEPT_BYTES_MAX": (200,)},
@@ -140,6 +139,7 @@ TINY_VALUES: dict[str, dict[str, tuple[int, ...]]] = {
     "server.snapshots.sender": {"IN_FLIGHT_MAX": (1, 2), "TRIES_OF_A_BODY_MAX": (1, 2)},
     "server.space_quota": {"POLL_BYTES": (1, 1000)},
     "server.timers": {"REVOKES_MAX": (3, 10), "CHECKPOINTS_MAX": (2, 20)},
+    "storage.snapshots.page_copy": {"DATA_BYTES_MIN": (0,), "SIZE_RATIO_MAX": (10**6,)},
     "storage.wal.scrubbing": {"STEP_BYTES": (300, 4096)},
 }
 # Factors on the probability of a tiny value. A snapshot needs two tiny bounds at once. Tiny limits

@@ -18,6 +18,7 @@ from sim.admin import Admin
 from sim.check import history as h
 from sim.check.checkers import CheckResult, check_history
 from sim.check.data_size import DataSizes
+from sim.check.order import check_order
 from sim.check.user_model import ROOT
 from sim.check.v2_records import LEASE_BASE
 from sim.cluster import Slot, leader_of, running, state_of
@@ -344,6 +345,8 @@ class Simulation(SimulationState):
         )
         if self.check_result.violations:
             raise Failed("; ".join(str(each) for each in self.check_result.violations[:3]))
+        if not self.features.has("old-leaders"):  # etcd's leaders keep no order.
+            check_order(self.history)
         self._compare_buckets()
         for slot in self.slots:
             self._data_sizes.observe(slot.number, slot.disk.store)

@@ -131,6 +131,12 @@ SUITES = {
         ci=seeds(8),
         options=("bounds", "history"),
     ),
+    "catch-up": Suite(
+        "sim.startup.catch_up",
+        "whole servers send snapshots of both formats while their databases commit",
+        ci=seeds(4),
+        options=("bounds", "history"),
+    ),
     "initial-auth": Suite(
         "sim.initial_auth",
         "a cluster with an initial root password always requires authentication",
@@ -171,6 +177,12 @@ SUITES = {
         "sim.store.suite",
         "reads, watches and hashes of a store with many index blocks match a model",
         ci=seeds(24),
+        options=("bounds",),
+    ),
+    "failover": Suite(
+        "sim.failover",
+        "while a quorum lives, every kind of request succeeds at a healthy member, and in order",
+        ci=seeds(6),
         options=("bounds",),
     ),
     "bursts": Suite(

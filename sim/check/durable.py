@@ -26,6 +26,8 @@ class Durable:
     def __init__(self) -> None:
         self.forgotten = ""
         """A description of synced data that was lost."""
+        self.revived = ""
+        """A description of entries that the last `resumed` found, although they were replaced."""
         self.term = 0
         self.vote = 0
         self.commit = 0
@@ -34,6 +36,7 @@ class Durable:
         self.terms: list[int] = []
         self._pending: list[tuple[HardState | None, list[Entry]]] = []
         self._snapshot = (0, 0)  # the index and term of the last snapshot record
+        self._highest = 0  # the highest index that the WAL has ever had
 
     def saved(self, hard_state: HardState | None, entries: list[Entry]) -> None:
         """Record the start of a write. The whole batch may survive a crash during the write."""
@@ -75,12 +78,12 @@ class Durable:
         del self.terms[start[0] - self.base :]
         self.terms += [entry.term for entry in replay.entries]
 
-    def lost_by(self, start: tuple[int, int], replay: Replay) -> str:
-        """Describe the synced data that a WAL lacks, or return "". The record does not change."""
+    def after_restart(self, start: tuple[int, int], replay: Replay) -> Durable:
+        """Return the record of a member that has opened this WAL. This record does not change."""
         other = copy(self)
         other.terms, other._pending = self.terms.copy(), self._pending.copy()
         other.resumed(start, replay)
-        return other.forgotten
+        return other
 
     def situation(self) -> Hashable:
         """Classify what the unsynced writes do to the log and to the hard state."""
@@ -95,6 +98,8 @@ class Durable:
                 kinds.add("term or vote")
             if hard is not None and hard.commit > max(last, self._snapshot[0]):
                 kinds.add("commit beyond the log")
+        if last < self._highest:
+            kinds.add("replaced entries beyond the log")
         return frozenset(kinds)
 
     def _take_what_survived(self, found: list[Entry]) -> None:
@@ -108,6 +113,8 @@ class Durable:
 
     def _compare(self, start: tuple[int, int], replay: Replay) -> None:
         entries, last = replay.entries, self.last_index
+        synced = [each for each in entries if self.holds(each.index, each.term)]
+        self.revived = "" if synced == entries else f"{entries[len(synced)]} after entry {last}"
         if last > start[0]:
             found = entries[last - start[0] - 1].term if last <= start[0] + len(entries) else 0
             if found != self.term_at(last):
@@ -128,6 +135,7 @@ class Durable:
         assert keep <= len(self.terms), f"entry {first} after {self.last_index}"
         del self.terms[keep:]
         self.terms += [entry.term for entry in entries]
+        self._highest = max(self._highest, self.last_index)
 
     @property
     def last_index(self) -> int:

@@ -3,7 +3,7 @@
     reads        a linearizable read of either API is served only with a quorum's confirmation that
                  began after its arrival, and after everything committed by then is applied
     writes       each response has an entry with its request, committed after the request arrived
-    forwarding   a stable leader drops no forwarded proposal
+    forwarding   a stable leader drops no PROP message, which is never sent again
     applying     an applied entry is in the member's own WAL; so is the commit index of an applied
                  membership change; Raft counts no entry as applied before it is
     membership   a change applies to the voters that it was checked with; removed IDs stay removed;
@@ -23,7 +23,6 @@ from functools import lru_cache, partial
 from typing import NamedTuple
 
 from petcd.client import methods
-from petcd.core.raft import replay_window
 from petcd.core.raft.configuration import Configuration
 from petcd.core.raft.kinds import ConfChangeType, EntryType, MessageType
 from petcd.core.raft.types import Entry, Message
@@ -70,7 +69,6 @@ class MemberChecks:
         self._delivered_indexes: set[int] = set()  # the entries whose results clients received
         self._forwarded: list[tuple[int, Message]] = []  # in the inbox, with the leader's term
         self._ever_forwarded: set[bytes] = set()
-        self._highest: Counter[bytes] = Counter()  # of each process's TERM_PROP numbers
         self._open_removals: Counter[int] = Counter()  # requests without a response, by member ID
 
     def observe(self) -> None:
@@ -173,23 +171,11 @@ class MemberChecks:
         if len(self._engine.replication.mailbox._inbox) >= mailbox.INBOX_MAX:
             return
         self.situations.received(message)
-        is_bound = message.type == MessageType.TERM_PROP
-        if is_bound and (message.term != self._raft.term or self._is_overtaken(message)):
-            return
-        if is_bound or (
-            message.type == MessageType.PROP and message.entries[0].type == EntryType.NORMAL
-        ):
+        if message.type == MessageType.PROP and message.entries[0].type == EntryType.NORMAL:
             data = message.entries[0].data
             if data not in self._ever_forwarded and self._must_accept(self._raft.term, message):
                 self._forwarded.append((self._raft.term, message))
             self._ever_forwarded.add(data)
-
-    def _is_overtaken(self, proposal: Message) -> bool:
-        """Whether so many later messages have arrived that the leader may drop this one."""
-        highest = self._highest[proposal.context] = max(
-            proposal.index, self._highest[proposal.context]
-        )
-        return highest - proposal.index >= replay_window.WINDOW_MESSAGES
 
     def _must_accept(self, term: int, proposal: Message) -> bool:
         raft = self._raft

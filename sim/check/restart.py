@@ -1,7 +1,7 @@
 """Checks what a restart would find, without waiting for a crash.
 
     after a sync or a commit   the production code starts a member from the synced data alone; that
-                               member has the synced term, vote and entries, and commits no others
+                               member has the synced term and vote, and exactly the synced entries
     on the same data           --force-new-cluster and `petcd recover` keep every stored entry
     after a commit             loading the database yields the running member's replicated state
 
@@ -13,19 +13,21 @@ from dataclasses import replace
 
 from petcd.core.member import Member
 from petcd.core.raft.changes import decode_conf_change
-from petcd.core.raft.types import ConfChangeType, Entry
+from petcd.core.raft.types import ConfChangeType, ConfState, Entry
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.start.offline_replay import apply_up_to
 from petcd.server.start.opening import Opening
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.wal.log import SEGMENT_BYTES
+from petcd.storage.wal.reader import Replay, read_wal
 from petcd.tools.recover.survivor import apply_whole_log
+from sim.check.durable import Durable
 from sim.check.invariants import Invariants, InvariantViolation, broken
 from sim.check.loaded_state import check_database
 from sim.check.raft_state import term_at
 from sim.disk import Disk
-from sim.member_files import open_wal
+from sim.member_files import WAL_DIR, open_wal
 
 
 class RestartChecks:
@@ -84,8 +86,9 @@ class RestartChecks:
     def _check_start(self) -> None:
         disk = self._disk.durable_copy()
         start, wal, replay = open_wal(disk, MemoryBackend(disk.store), SEGMENT_BYTES)
-        if lost := self._durable.lost_by(start, replay):
-            broken("what was synced is forgotten", f"{self._member.id:x} had {lost}")
+        restarted = self._check_log(self._durable, start, replay)
+        if replay.entries:
+            self._check_later_start(restarted, replay.entries[-1])
 
         def reopen(config: ServerConfig) -> Member:
             opening, backend = Opening(config, lambda limit: 0), MemoryBackend(disk.store)
@@ -106,6 +109,21 @@ class RestartChecks:
             _check_alone(forced)
             survivor = apply_whole_log(self._config, MemoryBackend(disk.store), replay, start)
             _check_recovered(survivor.member, stored)
+
+    def _check_log(self, durable: Durable, start: tuple[int, int], replay: Replay) -> Durable:
+        found = durable.after_restart(start, replay)
+        if found.forgotten:
+            broken("what was synced is forgotten", f"{self._member.id:x} had {found.forgotten}")
+        if found.revived:
+            broken("a restart would revive an entry", f"{self._member.id:x}: {found.revived}")
+        return found
+
+    def _check_later_start(self, durable: Durable, last: Entry) -> None:
+        """Read the WAL from its last entry, as a member does that has truncated its log there."""
+        disk, start = self._disk.durable_copy(), (last.index, last.term)
+        _, wal, _ = open_wal(disk, MemoryBackend(disk.store), SEGMENT_BYTES)
+        wal.save_snapshot(*start, ConfState(voters=[self._member.id]))
+        self._check_log(durable, start, read_wal(WAL_DIR, start, disk))
 
     def _check_raft(self, member: Member, stored: list[Entry]) -> None:
         raft, durable, name = member.node, self._durable, f"{member.id:x}"

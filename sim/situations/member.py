@@ -75,8 +75,11 @@ class MemberObserver:
         kind = message.type
         if kind == MessageType.APP and self._receiver.is_coming(message.index):
             Situation.APPEND_NEEDS_SNAPSHOT.count()
+        elif kind == MessageType.TERM_PROP_RESP:
+            Situation.BATCH_MISSING.count()
         elif kind in (MessageType.PROP, MessageType.TERM_PROP):
-            self._proposal(message)
+            if message.entries:
+                self._proposal(message)
         else:
             self._raft.received(message)
         if kind == MessageType.READ_INDEX_RESP:

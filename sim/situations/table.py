@@ -66,6 +66,7 @@ class Situation(Enum):
     DUPLICATE_AT_DEPOSED = CLUSTER, "A deposed leader gets a copy of a proposal that it accepted."
     PROPOSAL_LOSES_LEADER = CLUSTER, "The term changes while a proposal waits for its result."
     PROPOSAL_RETRIED = CLUSTER, "A member proposes lost requests again."
+    BATCH_MISSING = CLUSTER, "A leader reports that it lacks a forwarded batch."
     OLD_PROPOSAL = CLUSTER, "A leader gets a proposal that is bound to an earlier term."
     APPLY_DURING_WRITE = CLUSTER, "Entries are applied while a WAL write runs."
 

@@ -123,6 +123,10 @@ class ThreadPool(Executor):
     def __init__(self, threads: int, name: str) -> None:
         self._loop = asyncio.get_running_loop()
 
+    def delay_s(self, work: object) -> float:
+        """Return how long a job takes."""
+        return THREAD_JOB_S
+
     def submit(self, work: Callable[..., Any], /, *args: Any, **_: Any) -> Future[Any]:
         future: Future[Any] = Future()
 
@@ -135,5 +139,5 @@ class ThreadPool(Executor):
                 else:
                     future.set_result(result)
 
-        self._loop.call_later(THREAD_JOB_S, run)
+        self._loop.call_later(self.delay_s(work), run)
         return future

@@ -3,7 +3,8 @@
     client -> any member -> leader (peer port: /leases, /leases/internal) -> response
 
 Only the leader knows when a lease expires. Any other member forwards the request to the leader it
-knows of, and retries until the request times out.
+knows of, and retries until the request times out. `peers.leader_calls` ends the wait for a leader
+that has been replaced.
 
 A lease never expires while its renewals reach the leader. The leader suspends the lease's expiry
 when a renewal arrives, and restarts the TTL when the renewal ends, with or without success. A

@@ -24,7 +24,7 @@ PACKAGE = ROOT / "src" / "petcd"
 DATA_PATH = (
     *("base/steps.py", "core/**/*.py", "storage/wal/*.py", "server/*.py", "server/cycle/*.py"),
     *("server/durability/*.py", "server/peers/**/*.py", "server/snapshots/*.py"),
-    "server/start/opening.py",
+    *("server/start/opening.py", "storage/snapshots/*.py"),
 )
 VARIED = {
     f"{module}.{name}"

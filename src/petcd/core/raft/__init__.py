@@ -20,7 +20,7 @@ Read the modules in this order:
     leader          appends proposals, commits them, and checks its quorum
     replica         sends the log to one follower
     reads           confirms the leadership for linearizable reads
-    replay_window   recognizes a forwarded proposal that arrives twice
+    forwarding      carries a follower's proposals to the leader, in order and at most once
     history         detects a leader that contradicts a committed entry
     two_voters      removes one of two voters without losing the quorum
 

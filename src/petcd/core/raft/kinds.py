@@ -34,7 +34,9 @@ class MessageType:
     READ_INDEX_RESP: Final = 16
     PRE_VOTE: Final = 17
     PRE_VOTE_RESP: Final = 18
-    TERM_PROP: Final = 100  # only between petcd members
+    # Only between petcd members
+    TERM_PROP: Final = 100
+    TERM_PROP_RESP: Final = 101
 
 
 MESSAGE_TYPE_NAMES: Final = {
@@ -53,6 +55,7 @@ MESSAGE_TYPE_NAMES: Final = {
     MessageType.PRE_VOTE: "MsgPreVote",
     MessageType.PRE_VOTE_RESP: "MsgPreVoteResp",
     MessageType.TERM_PROP: "MsgTermProp",
+    MessageType.TERM_PROP_RESP: "MsgTermPropResp",
 }
 
 

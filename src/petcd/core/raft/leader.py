@@ -4,11 +4,10 @@ Events only update the leader's state. `send_due` then derives the messages from
 number of proposals, acknowledgements and reads share one append and one heartbeat per follower.
 """
 
-from petcd.core.raft import history, two_voters
+from petcd.core.raft import forwarding, history, two_voters
 from petcd.core.raft.errors import ProposalDropped
 from petcd.core.raft.kinds import NONE, EntryType, MessageType
 from petcd.core.raft.reads import Reads
-from petcd.core.raft.replay_window import ReplayWindow
 from petcd.core.raft.replica import Replica
 from petcd.core.raft.state import State
 from petcd.core.raft.types import Entry, Message
@@ -32,7 +31,7 @@ class Leader:
         self.reads = Reads(state, self.first_index)
         self.successor_id = NONE
         self.has_news = True
-        self._windows: dict[bytes, ReplayWindow] = {}  # by the process that sends proposals
+        self._forwarded = forwarding.Receiver(state)
         self._is_heartbeat_due = False
         self._is_successor_told = False
         self._ticks_since_check = 0
@@ -85,15 +84,9 @@ class Leader:
             self._append(kind, payloads)
 
     def accept(self, proposal: Message) -> None:
-        """Append the entries of a TERM_PROP message of this term once. Raises ProposalDropped.
-
-        A term has one leader in one process, so the windows see every copy that could be appended.
-        """
+        """Append a follower's batch of this term if it is the next. Raises ProposalDropped."""
         self._check_accepting()
-        window = self._windows.get(proposal.context)
-        if window is None:
-            window = self._windows[proposal.context] = ReplayWindow()
-        if window.admit(proposal.index):
+        if self._forwarded.admit(proposal) and proposal.entries:
             self._append(EntryType.NORMAL, [entry.data for entry in proposal.entries])
 
     def _check_accepting(self) -> None:

@@ -9,7 +9,7 @@ Follower ----------> Candidate (pre-vote) ----------> Candidate (election) -----
 
 from typing import Final
 
-from petcd.core.raft import two_voters
+from petcd.core.raft import forwarding, two_voters
 from petcd.core.raft.candidate import Candidate
 from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.errors import ProposalDropped, StepPeerNotFound, broken
@@ -70,7 +70,7 @@ class Node:
         self.role: Follower | Candidate | Leader = Follower(state)
         self.stored = HardState(state.term, state.vote, state.log.committed)
         self._is_writing = False
-        self._forwarded = 0  # the number of the last TERM_PROP message
+        self._sender: forwarding.Sender | None = None
         self._reported_commit = 0
         self._yields_left = 0
 
@@ -202,11 +202,14 @@ class Node:
             return
         if self.leader_id == NONE:
             raise ProposalDropped
-        self._forwarded += 1
-        proposal = self.state.message(MessageType.TERM_PROP, self.leader_id)
-        proposal.index, proposal.context = self._forwarded, origin
-        proposal.entries = [Entry(EntryType.NORMAL, 0, 0, data) for data in payloads]
-        self.state.outbox.append(proposal)
+        sender = self._sender = self.sender or forwarding.Sender(self.state, self.leader_id, origin)
+        sender.send(payloads)
+
+    @property
+    def sender(self) -> forwarding.Sender | None:
+        """The sender of the batches that `propose_in_term` has forwarded in this term, if any."""
+        sender = self._sender
+        return sender if sender is not None and sender.term == self.state.term else None
 
     def read_index(self, context: bytes) -> None:
         """Request a read index. `context` must be unique. Without a leader, nothing happens."""
@@ -284,6 +287,9 @@ class Node:
         elif kind == MessageType.TERM_PROP:
             if isinstance(role, Leader):
                 role.accept(message)
+        elif kind == MessageType.TERM_PROP_RESP:
+            if (sender := self.sender) is not None:
+                sender.hear(message)
         elif kind == MessageType.PROP:
             self._proposal(message)
         elif kind == MessageType.READ_INDEX:

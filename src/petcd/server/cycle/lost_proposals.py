@@ -1,18 +1,20 @@
-"""Proposes a request again if a leader change has lost it, and never applies a request twice.
+"""Proposes a request again if it was lost on its way, and never applies a request twice.
 
 A proposal is *bound* to the term T in which it is made if only an entry of term T can come of it:
 
 * A leader appends its own clients' proposals in its own term.
 * A follower forwards its proposals in a TERM_PROP message. Only the leader of T appends that
-  message, at most once, and no member forwards it (`petcd.core.raft.leader`).
+  message, at most once, and no member forwards it (`petcd.core.raft.forwarding`).
+
+Within T, the follower sends a batch again if the leader reports that the batch has not arrived.
 
 Terms never decrease along the log. Once this member has applied an entry of a later term, it has
 therefore applied every entry of term T that will ever be committed. A bound proposal that it has
 not met is lost for certain, and goes back to the front of the queue. The request keeps its
 deadline, and the queue drops it if its caller has gone.
 
-No other member takes part in the argument, so members may join, or run etcd or an older petcd. Such
-a leader gets ordinary proposals, which are not bound. A leader announces TERM_PROP in its own
+No other member takes part in the argument, so members may join, or run etcd. An etcd
+leader gets ordinary proposals, which are not bound. A leader announces TERM_PROP in its own
 messages, and a term has one leader process, so no downgrade or restore can outdate that evidence.
 
 A lost proposal fails as on etcd in these cases:
@@ -53,8 +55,27 @@ class LostProposals:
         assert not self.is_waiting, (self._term, self._member.term)
         self._term = self._member.term
         self._pending.bound_count += len(batch)
+        sender = self._member.node.sender
+        number = 0 if sender is None else sender.last
         for proposal in batch:
-            proposal.is_bound = True
+            proposal.is_bound, proposal.batch_number = True, number
+
+    def probe(self) -> None:
+        """Ask the leader whether it lacks a forwarded batch. Call this at each tick."""
+        sender = self._member.node.sender
+        if sender is not None and self._pending.bound_count:
+            sender.probe()
+
+    def resend(self) -> None:
+        """Forward the open proposals again if the leader has reported that it lacks a batch."""
+        sender = self._member.node.sender
+        if sender is None or not sender.has_gap:
+            return
+        batches: dict[int, list[bytes]] = {}
+        for proposal in self._pending.by_id.values():
+            if proposal.is_bound and not getattr(proposal.caller, "cancelled", False):
+                batches.setdefault(proposal.batch_number, []).append(proposal.data)
+        sender.resend(batches)
 
     def snapshot_installed(self) -> None:
         """Give up on the open proposals, whose entries this member may never see."""

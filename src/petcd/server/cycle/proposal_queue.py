@@ -78,13 +78,14 @@ class Proposal:
         number: The position in its lane.
         is_own: Whether the member has made it without a client.
         is_bound: Whether it is PROPOSED, and is retried if it is lost. See `lost_proposals`.
+        batch_number: If it is bound and was forwarded, the number of its batch.
         leader_number: Once the stage is PROPOSED, how many leaders the member had seen by then.
         paused_s: How long the member had paused timeouts in total when the proposal arrived.
     """
 
     __slots__ = (
-        "arrived_s", "caller", "context", "data", "finish", "id", "is_bound", "is_own", "lane",
-        "leader_number", "number", "paused_s", "size_bytes", "stage",
+        "arrived_s", "batch_number", "caller", "context", "data", "finish", "id", "is_bound",
+        "is_own", "lane", "leader_number", "number", "paused_s", "size_bytes", "stage",
     )  # fmt: skip
 
     def __init__(
@@ -109,6 +110,7 @@ class Proposal:
         self.number = 0
         self.is_own = False
         self.is_bound = False
+        self.batch_number = 0
         self.leader_number = 0
         self.paused_s = 0.0
 

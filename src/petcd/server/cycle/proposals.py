@@ -283,6 +283,7 @@ class Proposals:
             self.pending.pause(now_s - self._ticked_s)
         self._ticked_s, self._unfinished_index = now_s, index
         self.pending.expire()
+        self.lost.probe()
         if self._held_back:
             self._held_back = [each for each in self._held_back if each.stage != DONE]
 
@@ -293,6 +294,7 @@ class Proposals:
         """
         if self._held_back and self.lost.is_waiting:
             self._release_held_back()  # so that the earlier, lost requests get in front of them
+        self.lost.resend()
         self.lost.retry()
         self._follow_leader()
         member = self._member

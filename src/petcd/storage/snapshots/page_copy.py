@@ -35,9 +35,9 @@ PREAMBLE: Final = FORMAT + b"\n"
 announced its format, and etcd would install any file. etcd, petcd 0.5.0 and members with another
 format read these bytes as an excessive message length, and reject the request."""
 # Converting less data takes under a second, and gives the receiver full pages.
-DATA_BYTES_MIN: Final = 16 << 20
+DATA_BYTES_MIN = 16 << 20
 # A copy omits free pages but keeps sparse ones, which take network time and the receiver's space.
-SIZE_RATIO_MAX: Final = 1.5
+SIZE_RATIO_MAX = 1.5
 # Only the C extension of py-lmdb 3 is tested to let other threads use the database during a copy.
 _CAN_COPY: Final = lmdb.__version__.startswith("3.") and "cffi" not in lmdb.Environment.__module__
 

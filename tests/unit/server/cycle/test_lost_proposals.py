@@ -8,6 +8,7 @@ from petcd.base.scheduler import CallerGone
 from petcd.core.member.apply import DELETE_RANGE, LEASE_GRANT, LEASE_REVOKE, PUT, TXN
 from petcd.core.member.errors import TimedOut, TimedOutByLeaderFailure
 from petcd.core.member.user_requests import ROLE_ADD
+from petcd.core.raft import forwarding
 from petcd.core.raft.types import ConfChange, ConfChangeType, EntryType, MessageType
 from petcd.server.metrics.member_samples import counters
 from petcd.wire.auth import AuthRoleAddRequest
@@ -65,12 +66,22 @@ class Failover:
         return outcome
 
     def lose_put(self, key, caller=None):
-        """Put a key at the writer, and drop the message that forwards it."""
-        self.drops = lambda _, message: message.type in (MessageType.PROP, TERM_PROP)
+        """Put a key at the writer, and drop the messages that forward it in this term."""
+        term = self.cluster[self.writer].member.term
+        self.drops = lambda _, message: (
+            message.type == MessageType.PROP or (message.type, message.term) == (TERM_PROP, term)
+        )
         outcome = self.put(key, caller)
-        self.drops = lambda *_: False
-        assert self.dropped and not outcome
+        assert self.batches and not outcome
         return outcome
+
+    def heal(self):
+        self.drops = lambda *_: False
+
+    @property
+    def batches(self):
+        """The dropped messages, without the probes."""
+        return [message for message in self.dropped if message.entries]
 
     def transfer(self, to):
         leader = self.cluster[self.cluster.leader()]
@@ -202,7 +213,7 @@ def test_a_write_survives_two_leader_changes_that_both_lose_it(rig):
     rig.drops = lambda _, message: message.type == TERM_PROP
     outcome = rig.put(b"key")
     rig.transfer(rig.other)
-    rig.cluster.run_until(lambda: len(rig.dropped) == 2)
+    rig.cluster.run_until(lambda: len(rig.batches) == 2)
     rig.drops = lambda *_: False
     rig.cluster.crash(rig.other)
     rig.succeed(outcome)
@@ -249,12 +260,75 @@ def test_writes_that_arrive_without_a_leader_follow_the_lost_writes(rig):
     assert (rig.applied_keys(), rig.retried) == ([b"1", b"2", b"3"], 2)
 
 
+# -- a broken link ---------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("has_successor", [False, True])
+@pytest.mark.parametrize("outage_s", [0.0, 3.0])
+def test_a_write_that_a_link_has_lost_is_sent_again_in_order(rig, outage_s, has_successor):
+    caller, term = connection(), rig.cluster[rig.old].member.term
+    outcomes = [rig.lose_put(key, caller) for key in (b"1", b"2")]
+    rig.cluster.run(outage_s)
+    rig.heal()
+    outcomes += [rig.put(b"3", caller)] if has_successor else []
+    rig.cluster.run(0.2)
+    assert all(outcomes)
+    rig.succeed(*outcomes)
+    assert rig.applied_keys() == [b"1", b"2", b"3"][: len(outcomes)]
+    assert rig.cluster[rig.old].member.term == term
+
+
+@pytest.mark.parametrize("ending", ["timeout", "cancellation"])
+def test_a_write_that_nobody_awaits_is_skipped_and_its_late_copy_is_dropped(rig, ending):
+    caller = connection()
+    outcome = rig.lose_put(b"abandoned", caller)
+    caller.cancelled = ending == "cancellation"
+    assert caller.cancelled or rig.error_of(outcome) is TimedOut
+    rig.heal()
+    rig.succeed(rig.put(b"later"))
+    rig.cluster[rig.old].engine.replication.mailbox.received(rig.batches[0])
+    assert rig.applied_keys() == [b"later"]
+
+
+def test_a_gap_causes_one_retransmission_and_a_slow_commit_causes_none(rig):
+    lost, sent = rig.lose_put(b"lost"), []
+    rig.drops = lambda _, message: (
+        message.type == MessageType.APP_RESP
+        or (message.type == TERM_PROP and sent.extend(message.entries))
+    )
+    outcomes = []
+    for number in range(10):
+        outcomes.append(rig.cluster.put(rig.writer, b"%d" % number, b""))
+        rig.cluster.run(0.00001)
+    rig.cluster.run(0.8)
+    assert not lost and len(sent) <= 1 + 2 * 10
+    rig.heal()
+    rig.succeed(lost, *outcomes)
+    assert len(rig.applied_keys()) == 11
+
+
+@pytest.mark.parametrize("failure", ["freeze", "partition"])
+def test_lease_requests_that_wait_for_a_failed_leader_go_to_its_successor(rig, failure):
+    rig.succeed(rig.propose(LEASE_GRANT, LeaseGrantRequest(ID=1, TTL=100)))
+    leases, outcomes = rig.cluster[rig.writer].engine.requests.leases, [[] for _ in range(201)]
+    rig.fail(failure)
+    for outcome in outcomes[1:]:  # more than are forwarded at a time
+        leases.renew(1, list.append, outcome)
+    leases.time_to_live(1, False, list.append, outcomes[0])
+    rig.cluster.run_until(lambda: rig.cluster.leader(besides=rig.old))
+    rig.cluster.run(0.3)
+    assert outcomes[1:] == [[100]] * 200 and outcomes[0][0][0].granted_s == 100
+
+
 # -- no retry --------------------------------------------------------------------------------------
 
 
-def test_a_write_is_not_retried_after_a_later_write_of_its_connection(rig):
+def test_a_write_is_not_retried_after_a_later_write_of_its_connection(rig, monkeypatch):
+    """A leader of 0.7.0 appends a batch without waiting for its predecessor."""
+    monkeypatch.setattr(forwarding.Receiver, "admit", lambda _, batch: True)
     caller = connection()
     overtaken, unrelated = rig.lose_put(b"first", caller), rig.lose_put(b"other", connection())
+    rig.heal()
     rig.succeed(rig.put(b"second", caller))
     rig.fail("crash")
     assert rig.error_of(overtaken) is TimedOutByLeaderFailure
@@ -341,12 +415,12 @@ def test_a_write_that_went_to_an_older_leader_is_not_retried(in_memory_cluster, 
 
 def test_a_leader_appends_each_of_several_repeated_and_reordered_proposals_once(rig):
     outcomes = [rig.lose_put(key, connection()) for key in (b"1", b"2")]
-    first, second = rig.dropped
+    first, second = rig.batches
     for message in (second, second, first, second, first):
         rig.cluster[rig.old].engine.replication.mailbox.received(message)
         rig.cluster.run(0.1)
     rig.succeed(*outcomes)
-    assert rig.applied_keys() == [b"2", b"1"]
+    assert rig.applied_keys() == [b"1", b"2"]
 
 
 def test_an_aborted_transfer_appends_the_kept_proposals_once(rig):
@@ -354,7 +428,7 @@ def test_an_aborted_transfer_appends_the_kept_proposals_once(rig):
     cluster.net.dropped_kinds.add(MessageType.TIMEOUT_NOW)
     rig.fail("transfer")
     outcomes = [rig.lose_put(key) for key in (b"1", b"2")]
-    for message in rig.dropped * 2:
+    for message in rig.batches * 2:
         cluster[rig.old].engine.replication.mailbox.received(message)
     cluster.run(0.1)
     assert not rig.writes_in_log(rig.old)
@@ -368,7 +442,7 @@ def test_an_aborted_transfer_appends_the_kept_proposals_once(rig):
 def test_a_leader_does_not_append_a_delayed_copy_from_its_earlier_term(rig, event, was_appended):
     cluster, old = rig.cluster, rig.cluster[rig.old]
     outcome = rig.lose_put(b"key")
-    (copy,) = rig.dropped
+    (copy,) = rig.batches
     if was_appended:
         old.engine.replication.mailbox.received(copy)
         rig.succeed(outcome)

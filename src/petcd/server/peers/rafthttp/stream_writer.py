@@ -17,8 +17,8 @@ STREAM_BYTES_MAX = 16 << 20
 """Appends are dropped while a stream has more unsent bytes than this. Raft sends them again. etcd
 limits the number of messages instead, to 4096, regardless of their size."""
 FORWARDED_BYTES_MAX = 512 << 20
-"""The limit for other messages. A forwarded proposal is never sent again, so this limit exceeds
-what the default memory budget lets clients have pending."""
+"""The limit for other messages. A proposal for an etcd leader is never sent again, so this limit
+exceeds what the default memory budget lets clients have pending."""
 
 
 class StreamWriter:
