@@ -57,7 +57,7 @@ OUTSIDE_OF_PURE_PACKAGES: dict[str, set[str]] = {
     "member": {"sortedcontainers"},
 }
 OUTSIDE = {
-    *("uvloop", "lmdb", "google_crc32c", "sortedcontainers", "yaml", "dns"),
+    *("uvloop", "lmdb", "google_crc32c", "sortedcontainers", "yaml", "dns", "rich"),
     *("bcrypt", "cryptography", "OpenSSL", "jwt", "nacl"),
 }
 # Runs where there are these: in builds, in tests, and where somebody wants traces.

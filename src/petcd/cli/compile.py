@@ -9,9 +9,11 @@ use with PYTHONPATH.
 import os
 import shutil
 import tempfile
+from contextlib import closing
 from pathlib import Path
 
 from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.output.bar import Bar
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import STRING, Flag
@@ -57,7 +59,7 @@ def make_copy(source: Path, directory: Path) -> None:
     shutil.rmtree(work, ignore_errors=True)
     try:
         work.mkdir(parents=True)
-        compile_copy(source, work)
+        _compile(source, work)
         shutil.rmtree(directory, ignore_errors=True)
         os.rename(work, directory)
     finally:
@@ -74,7 +76,7 @@ def replace_installed() -> None:
     with tempfile.TemporaryDirectory(prefix="petcd-compile-") as directory:
         work = Path(directory, "work")
         work.mkdir()
-        compile_copy(PACKAGE, work)
+        _compile(PACKAGE, work)
         install(pack(work, description(plain), Path(directory)))
 
 
@@ -99,3 +101,8 @@ a C compiler.""",
     ),
     flag_error_code=UsageError.EXIT_CODE,
 )
+
+
+def _compile(source: Path, work: Path) -> None:
+    with closing(Bar(100, "percent compiled")) as bar:
+        compile_copy(source, work, bar.show)

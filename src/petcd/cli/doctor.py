@@ -17,6 +17,7 @@ from petcd.base.go_text.units import SECOND, format_size
 from petcd.base.terminal_text import escaped
 from petcd.cli.ctl.exits import CommandError, Ended
 from petcd.cli.ctl.session import Session
+from petcd.cli.framework.columns import aligned
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import DURATION, STRING, STRINGS, Flag
 from petcd.client.errors import STALE_TOKEN, ClientError
@@ -273,7 +274,7 @@ def _step_lines(steps: list[Step]) -> Iterator[str]:
         yield from (" " * (_LABEL_WIDTH + 2) + escaped(c) for c in (f"# on {hosts}", *commands))
 
 
-def _member_table(members: list[MemberHealth]) -> Iterator[str]:
+def _member_table(members: list[MemberHealth]) -> list[str]:
     rows = [
         (
             "NAME",
@@ -308,10 +309,7 @@ def _member_table(members: list[MemberHealth]) -> Iterator[str]:
                 f"{member.scrub.age_s // 60}m" if member.scrub else "",
             )
         )
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        cells = ((cell or "-").ljust(width) for cell, width in zip(row, widths, strict=True))
-        yield "  ".join(cells).rstrip()
+    return aligned([[cell or "-" for cell in row] for row in rows])
 
 
 def _wrapped(label: str, text: str) -> str:

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from petcd.cli import COMMAND_PREFIX_VARIABLE
+from petcd.cli.framework.columns import aligned
 from petcd.tools.cluster_files.folder import CONFIGURATION, Entry, Folder
 from petcd.tools.cluster_files.members import directory_of, member_of
 from petcd.tools.cluster_files.production import ROOT_PASSWORD, SHELL_FILE
@@ -143,9 +144,7 @@ def table(entries: Sequence[Entry], folder: Folder) -> str:
         rows.append(
             (entry.path, whom, issuer, f"{entry.expires:%Y-%m-%d}", _time_left(entry, folder))
         )
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = ["  ".join(map(str.ljust, row, widths, strict=False)).rstrip() for row in rows]
-    return "\n".join(lines) + "\n"
+    return "\n".join(aligned(rows)) + "\n"
 
 
 def _time_left(entry: Entry, folder: Folder) -> str:

@@ -1,66 +1,47 @@
-"""Progress lines name the unit of their numbers."""
+"""Long commands show their progress on a terminal, with the unit of their numbers."""
 
-import hashlib
-import io
-from types import SimpleNamespace
-from typing import Any
+import re
 
 import pytest
 
 import petcd
+from petcd.cli import etcdctl
 from petcd.cli import petcd_runner as program
-from petcd.cli.ctl import snapshot
-from petcd.cli.ctl.console import Console
-from petcd.cli.ctl.output.progress import BYTES, KEYS, Progress
-from petcd.cli.keys import bar
-from petcd.client.snapshot_file import SnapshotFile
-from petcd.wire.maintenance import SnapshotResponse
+from petcd.cli.ctl.output import bar
 from tests.support.tools.commands import run
 
 
-@pytest.mark.parametrize(
-    ("unit", "line"),
-    [
-        (BYTES, "\r 1.2 kB / 4.8 kB [===>            ]  25.00% 00m09s"),
-        (KEYS, "\r 1,200 / 4,800 keys [==>          ]  25.00% 00m09s"),
-    ],
-)
-def test_a_bar_shows_its_unit(unit: str, line: str) -> None:
-    out = io.BytesIO()
-    console = Console(io.BytesIO(), out, io.BytesIO())
-    Progress(console=console, total=4800, unit=unit, columns=50).show(1200, 3.0)
-    assert out.getvalue().decode() == line
-
-
-def test_each_key_command_shows_its_unit_on_a_terminal(
-    petcd_server: petcd.Server, petcd_client: petcd.Client[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(bar, "terminal_columns", lambda fd: 80 * (fd == bar.STDERR))
+@pytest.fixture
+def drawn(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]):
+    """Makes stderr a terminal, and gives a function that returns the text drawn on it."""
+    monkeypatch.setattr(bar.os, "isatty", lambda fd: fd == bar.STDERR)
     monkeypatch.setattr(bar, "PAUSE_S", 0)
     monkeypatch.setattr(bar, "STEPS", 1)
+    monkeypatch.setenv("TTY_COMPATIBLE", "1")
+    monkeypatch.setenv("TERM", "xterm")
+    return lambda: re.sub(r"\x1b\[[\d;?]*\w", "", capsys.readouterr().err)
+
+
+def test_each_long_command_shows_its_unit_on_a_terminal(
+    petcd_server: petcd.Server, petcd_client: petcd.Client[str], drawn, tmp_path
+) -> None:
     petcd_client["a"] = petcd_client["b"] = "1"
     env = {"ETCDCTL_ENDPOINTS": petcd_server.endpoint}
-    dumped = run(program, "dump", env=env)
-    assert " 1 / 2 keys [" in dumped.err
-    assert " 1 / 2 keys [" in run(program, "tree", "--sizes", env=env).err
-    assert " 2 keys " in run(program, "diff", petcd_server.endpoint, petcd_server.endpoint).err
-    size = len(dumped.out)
-    assert f" / {size} B [" in run(program, "load", "-", stdin=dumped.out.encode(), env=env).err
+    dumped = run(program, "dump", env=env).out
+    assert "1/2 keys" in drawn()
+    run(program, "tree", "--sizes", env=env)
+    assert "1/2 keys" in drawn()
+    run(program, "diff", petcd_server.endpoint, petcd_server.endpoint)
+    assert "2/? keys" in drawn()
+    run(program, "load", "-", stdin=dumped.encode(), env=env)
+    assert f"/{len(dumped)} bytes" in drawn()
+    run(etcdctl, "snapshot", "save", str(tmp_path / "db"), env=env)
+    assert re.search(r"[\d.]+/[\d.]+ kB", drawn())
 
 
-def test_snapshot_save_counts_bytes_on_a_terminal(
-    tmp_path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(snapshot, "terminal_columns", lambda fd: 80)
-    half = bytes(1024)
-    responses = [
-        SnapshotResponse(blob=half, remaining_bytes=len(half)).encode(),
-        SnapshotResponse(blob=half).encode(),
-        SnapshotResponse(blob=hashlib.sha256(half + half).digest()).encode(),
-        None,
-    ]
-    stream: Any = SimpleNamespace(receive=iter(responses).__next__)
-    out = io.BytesIO()
-    with SnapshotFile(tmp_path / "db") as file:
-        snapshot.fetch(stream, file, None, Console(io.BytesIO(), out, io.BytesIO()))
-    assert b" 1.0 kB / 2.0 kB [" in out.getvalue()
+def test_nothing_is_drawn_without_a_terminal(monkeypatch: pytest.MonkeyPatch, capfd) -> None:
+    monkeypatch.setattr(bar, "PAUSE_S", 0)
+    progress = bar.Bar(2)
+    progress.show(1)
+    progress.close()
+    assert capfd.readouterr() == ("", "")

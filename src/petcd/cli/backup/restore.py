@@ -18,9 +18,9 @@ from petcd.cli.backup.arguments import (
     scratch_of,
     use_installed_backup,
 )
-from petcd.cli.backup.progress import ReadProgress
 from petcd.cli.backup.times import parse_time
 from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.output.bar import BYTES, Bar
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.snapshot import CLUSTER_FLAGS, restored_config
 from petcd.cli.framework.commands import Command, UsageError
@@ -59,7 +59,7 @@ def run(session: Session) -> None:
         reported_errors(),
         explained_choices(session),
         _rejections(),
-        closing(ReadProgress(console)) as progress,
+        closing(Bar(unit=BYTES)) as progress,
         _destination(session, installed) as lock,
     ):
         keys, scratch = keys_of(session), scratch_of(session)
@@ -243,7 +243,7 @@ def _write(flags: FlagSet, lock: DirectoryLock | None, state: State, bumped: int
     restore_buckets(lock, buckets, restored_config(flags), binds_state=True)
 
 
-def _finish_reading(session: Session, state: State, progress: ReadProgress) -> None:
+def _finish_reading(session: Session, state: State, progress: Bar) -> None:
     progress.close()
     _print_warnings(session, state)
 

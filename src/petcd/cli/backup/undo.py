@@ -13,9 +13,9 @@ from typing import Final
 from petcd.cli.backup.undo_writes import Skipped, UndoWriter
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import ERROR, INTERRUPTED, CommandError
+from petcd.cli.ctl.output.bar import Bar
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
-from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.connection import open_cluster
 from petcd.client.errors import ClientError
 from petcd.core.mvcc.revision import row_key
@@ -104,12 +104,12 @@ def _preview(
     flags, console = session.flags, session.console
     current = cluster.versions(prefix, cluster.count(prefix).revision)
     is_alive = lru_cache(CACHED_LEASES)(lambda lease: cluster.lease(lease).remaining >= 0)
-    bar = Bar(console, prints_lines=True)
+    bar = Bar(prints_lines=True)
     for step, found in compare(backup, current, is_alive, bar.step):
         if step.action is not Action.DELETE or not flags.boolean("keep-newer"):
             plan.add(step)
             _show(console, step, found, flags.boolean("values"))
-    bar.finish()
+    bar.close()
     counts = plan.counts
     console.line(
         f"{counts[Action.CREATE]} to recreate, {counts[Action.REPLACE]} to revert, "
@@ -189,10 +189,10 @@ def _ask(console: Console, question: str) -> bool:
 
 
 def _write(session: Session, cluster: Cluster, plan: Plan, actions: list[Action]) -> None:
-    bar = Bar(session.console, sum(plan.counts[action] for action in actions))
+    bar = Bar(sum(plan.counts[action] for action in actions))
 
     def report(step: Step, why: Skipped) -> None:
-        bar.finish()
+        bar.close()
         session.console.error_line(f"skipped {shown(step.pair.key)}: {why.value}")
 
     writer = UndoWriter(cluster, session.flags.integer("max-txn-ops"), report)
@@ -205,7 +205,7 @@ def _write(session: Session, cluster: Cluster, plan: Plan, actions: list[Action]
         text = f"{str(error) or 'interrupted'}\n{_summary(plan, writer)}"
         raise CommandError(INTERRUPTED, f"{text}\nRun the command again to resume.") from None
     finally:
-        bar.finish()
+        bar.close()
     session.console.line(_summary(plan, writer))
     if writer.skipped:
         text = f"{writer.skipped.total()} key(s) of the preview were skipped"

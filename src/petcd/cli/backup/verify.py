@@ -12,8 +12,8 @@ from petcd.cli.backup.arguments import (
     reported_errors,
     scratch_of,
 )
-from petcd.cli.backup.progress import ReadProgress
 from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.output.bar import BYTES, Bar
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import STRING, Flag
@@ -24,7 +24,7 @@ from petcd.storage.backup.verification import Check, verify
 def run(session: Session) -> None:
     directory, console = directory_or_installed(session), session.console
     timeline = session.flags.string("timeline")
-    with reported_errors(), closing(ReadProgress(console)) as progress:
+    with reported_errors(), closing(Bar(unit=BYTES)) as progress:
         report = verify(directory, keys_of(session), scratch_of(session), timeline, progress.show)
     for check in report.checks:
         console.line(_describe(check))

@@ -7,7 +7,8 @@ from contextlib import suppress
 
 from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_FEATURE, ERROR, INVALID_INPUT, CommandError, Ended
-from petcd.cli.ctl.output.progress import Progress, terminal_columns
+from petcd.cli.ctl.output.bar import terminal_columns
+from petcd.cli.ctl.output.progress import Progress
 from petcd.cli.ctl.session import Session, decode
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, Flag

@@ -9,8 +9,8 @@ from petcd.base.go_text.units import format_size
 from petcd.base.guards import STRICT
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, INTERRUPTED, CommandError
+from petcd.cli.ctl.output.bar import BYTES, Bar
 from petcd.cli.ctl.output.printers import SnapshotStatus, load_printer
-from petcd.cli.ctl.output.progress import BYTES, Progress, terminal_columns
 from petcd.cli.ctl.session import Session, decode
 from petcd.cli.ctl.snapshot_source import choose_endpoint
 from petcd.cli.framework.commands import Command
@@ -87,7 +87,7 @@ def _save(session: Session, channel: Channel, endpoint: str, path: str) -> None:
         stream = channel.stream(methods.SNAPSHOT, until=until)
         stream.send(SnapshotRequest().encode(), last=True)
         log_info("fetching snapshot", endpoint=endpoint)
-        log_info("fetched snapshot", size=format_size(fetch(stream, file, until, session.console)))
+        log_info("fetched snapshot", size=format_size(fetch(stream, file, until)))
     log_info("saved", path=path)
 
 
@@ -101,20 +101,13 @@ def _failed_on_disk(path: str, error: OSError) -> str:
     return f"could not {what} {part} ({what} {part}: {reason})"
 
 
-def fetch(stream: Stream, file: SnapshotFile, until: float | None, console: Console) -> int:
+def fetch(stream: Stream, file: SnapshotFile, until: float | None) -> int:
     """Write the snapshot stream to `file`, finish the file, and return its size in bytes."""
-    started, columns = time.monotonic(), terminal_columns(1)
-    progress: Progress | None = None
-    while (message := _receive(stream, until)) is not None:
-        response = decode(SnapshotResponse, message)
-        file.write(response.blob)
-        if progress is None and columns:
-            total = file.size + response.remaining_bytes
-            progress = Progress(console=console, total=total, columns=columns, unit=BYTES)
-        if progress is not None:
-            progress.show(file.size, time.monotonic() - started)
-    if progress is not None:
-        progress.finish()
+    with closing(Bar(unit=BYTES)) as bar:
+        while (message := _receive(stream, until)) is not None:
+            response = decode(SnapshotResponse, message)
+            file.write(response.blob)
+            bar.show(file.size, file.size + response.remaining_bytes)
     if not has_digest(file.size):
         raise SnapshotCorrupt(f"sha256 checksum not found [bytes: {file.size}]")
     return file.finish()

@@ -5,11 +5,11 @@ from contextlib import ExitStack
 from typing import Final
 
 from petcd.cli.ctl.exits import CommandError, Ended
+from petcd.cli.ctl.output.bar import Bar
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.framework.listings import WRITE_OUT, json_record, wants_json
-from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.connection import open_cluster
 from petcd.client.errors import ClientError
 from petcd.storage.bbolt.page import BoltCorrupt
@@ -50,7 +50,7 @@ def _compare(session: Session, left: Side, right: Side, is_json: bool) -> bool:
     """Print the differences between the two inputs of `petcd diff`, and return whether there are
     any."""
     console, flags = session.console, session.flags
-    bar = Bar(console, prints_lines=not flags.boolean("quiet"))
+    bar = Bar(prints_lines=not flags.boolean("quiet"))
     counts = [0, 0, 0]
     show, has_summary = _show_json if is_json else _show, not (is_json or flags.boolean("quiet"))
     for each in differences(left.pairs, right.pairs, bar.step):
@@ -60,7 +60,7 @@ def _compare(session: Session, left: Side, right: Side, is_json: bool) -> bool:
         counts[0 if each.right is None else 1 if each.left is None else 2] += 1
         if not flags.boolean("quiet"):
             show(session, each, flags.boolean("values"), left.api)
-    bar.finish()
+    bar.close()
     if any(counts) and has_summary:
         console.line(f"{counts[0]} only left, {counts[1]} only right, {counts[2]} changed")
     return any(counts)

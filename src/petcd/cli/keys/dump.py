@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, IO_ERROR, CommandError
+from petcd.cli.ctl.output.bar import Bar
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, INT, STRING, UINT, Flag
-from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.connection import open_cluster, open_keys
 from petcd.client.errors import Compacted, OutOfRange
 from petcd.client.results import Page
@@ -79,7 +79,7 @@ def dumped_pairs(session: Session, prefix: bytes, revision: int = 0) -> Iterator
     cluster = open_cluster(session)
     counted = _count(cluster, prefix, revision)
     revision = revision or counted.revision
-    bar = Bar(session.console, counted.count)
+    bar = Bar(counted.count)
     yield Head(3, revision, now())
     is_expired, expired_keys = {0: False}, 0
     for pair in cluster.pairs(prefix, revision):
@@ -91,7 +91,7 @@ def dumped_pairs(session: Session, prefix: bytes, revision: int = 0) -> Iterator
         yield pair
         bar.step()
     yield End()
-    bar.finish()
+    bar.close()
     if expired_keys:
         session.warn(
             f"the lease of {expired_keys} key(s) has expired; `petcd load` skips such keys"

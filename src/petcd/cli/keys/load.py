@@ -7,11 +7,10 @@ from typing import BinaryIO, Final
 
 from petcd.base.go_text.units import SECOND, DurationFault, parse_duration
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, IO_ERROR, CommandError
-from petcd.cli.ctl.output.progress import BYTES
+from petcd.cli.ctl.output.bar import BYTES, Bar
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
-from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.connection import open_cluster, open_keys
 from petcd.client.errors import ClientError
 from petcd.client.v2.errors import V2Failure
@@ -115,14 +114,14 @@ def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
         first_line=flags.integer("from-line"),
         prefix=os.fsencode(flags.string("prefix")),
     )
-    bar = Bar(session.console, dump.size, BYTES)
+    bar = Bar(dump.size, BYTES)
     try:
         for batch in batches:
             loader.put(batch)
             bar.show(dump.position)
         loader.counts.expired = batches.expired
     except (ClientError, KeyboardInterrupt) as error:
-        bar.finish()
+        bar.close()
         why = str(error) or "interrupted"
         if loader.dry_run:
             raise CommandError(INTERRUPTED, f"{why}\nnothing was written") from None
@@ -132,7 +131,7 @@ def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
         if not dump.leases:
             text += f"; add --from-line {batches.next_line} to skip the keys already loaded"
         raise CommandError(INTERRUPTED, f"{text}.") from None
-    bar.finish()
+    bar.close()
 
 
 def _load_nodes(session: Session, keys: Keys, dump: Dump, existing: str) -> None:
@@ -142,7 +141,7 @@ def _load_nodes(session: Session, keys: Keys, dump: Dump, existing: str) -> None
     """
     flags = session.flags
     counts = dict.fromkeys(("new", "replaced", "unchanged", "kept"), 0)
-    bar = Bar(session.console, dump.size, BYTES)
+    bar = Bar(dump.size, BYTES)
     number = 0
     expiring: list[tuple[Node, float]] = []
     try:
@@ -158,18 +157,18 @@ def _load_nodes(session: Session, keys: Keys, dump: Dump, existing: str) -> None
                     expiring.append((node, time.monotonic() + node.ttl))
                 what = write_node(keys, node, current, existing, session.timeout_s)
                 if what == "kept" and existing != "keep":
-                    bar.finish()
+                    bar.close()
                     text = f"line {number}: {node.key} was modified concurrently"
                     raise CommandError(ERROR, f"{text}; run the command again to resume")
             counts[what] += 1
             bar.show(dump.position)
         restore_ttls(keys, expiring, session.timeout_s)
     except (V2Failure, KeyboardInterrupt) as error:
-        bar.finish()
+        bar.close()
         text = f"{str(error) or 'interrupted'}\nRun the command again to resume; "
         text += f"add --from-line {number} to skip the keys already loaded."
         raise CommandError(ERROR, text) from None
-    bar.finish()
+    bar.close()
     summary = ", ".join(f"{count} {what}" for what, count in counts.items())
     session.console.line(f"{'would load' if flags.boolean('dry-run') else 'loaded'}: {summary}")
 

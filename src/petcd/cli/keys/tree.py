@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterable, Sequence
 
 from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
+from petcd.cli.ctl.output.bar import Bar
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.framework.listings import WRITE_OUT, json_record, wants_json
-from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.connection import open_cluster
 from petcd.client.requests.listing import folder_of
 from petcd.tools.keys.lines import Pair
@@ -99,10 +99,10 @@ def run(session: Session) -> None:
         return [Branch(child.raw_key, child.count, child.is_folder) for child in found]
 
     if flags.boolean("sizes"):
-        bar = Bar(session.console, counted.count)
+        bar = Bar(counted.count)
         root.count = 0
         grow(root, cluster.pairs(prefix, counted.revision), separator, depth_max, limit, bar.step)
-        bar.finish()
+        bar.close()
         below = _grown
     printer = Printer(session, below, depth_max)
     if is_json:

@@ -5,11 +5,10 @@ from typing import Final
 from petcd.api.usage.range_walk import RangeWalk
 from petcd.base.go_text.units import format_size
 from petcd.cli.ctl.exits import ERROR, CommandError
-from petcd.cli.ctl.output.progress import terminal_columns
+from petcd.cli.ctl.output.bar import STDOUT, Bar, terminal_columns
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, Flag
-from petcd.cli.keys.bar import STDOUT, Bar
 from petcd.cli.usage.options import options_of, shared_flags
 from petcd.cli.usage.output import json_line, name_cell, per_second, table
 from petcd.client import methods
@@ -58,7 +57,7 @@ def _status(session: Session) -> StatusResponse:
 
 
 def _from_ranges(session: Session, request: UsageRequest, timed: bool) -> UsageResponse:
-    walk, bar = RangeWalk(request), Bar(session.console)
+    walk, bar = RangeWalk(request), Bar()
     try:
         while walk.wanted is not None:
             walk.received(
@@ -71,7 +70,7 @@ def _from_ranges(session: Session, request: UsageRequest, timed: bool) -> UsageR
         advice = "this server counts only ranges that the user may read: pass such a prefix"
         raise CommandError(ERROR, f"{error}; {advice}") from None
     finally:
-        bar.finish()
+        bar.close()
     return walk.response(_status(session))
 
 

@@ -6,17 +6,18 @@ import textwrap
 import time
 from typing import Final
 
+lazy from rich.cells import set_cell_size
+
 from petcd.api.usage.tally import LIMIT_MAX, Tally
 from petcd.api.usage.traffic import DEPTH_DEFAULT, load_of
 from petcd.base.go_text.units import SECOND, format_size
 from petcd.cli.ctl.exits import ERROR, CommandError
-from petcd.cli.ctl.output.progress import terminal_columns
+from petcd.cli.ctl.output.bar import STDOUT, terminal_columns
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import DURATION, UINT, Flag
-from petcd.cli.keys.bar import STDOUT
 from petcd.cli.usage.options import options_of, shared_flags
-from petcd.cli.usage.output import clipped, json_line, name_cell, per_second, table
+from petcd.cli.usage.output import json_line, name_cell, per_second, table
 from petcd.client import methods
 from petcd.client.errors import ClientError, DeadlineExceeded, Unimplemented
 from petcd.wire.ranges import FROM_KEY, prefix_end
@@ -106,10 +107,10 @@ def frame(found: TopResponse, limit: int, size: os.terminal_size, failure: str =
     above = textwrap.wrap(failure, columns)
     while len(lines := above + report(found, limit, columns)) > lines_max and limit > 1:
         found.is_truncated = True
-        limit -= 1
+        limit = max(1, min(limit - 1, limit * lines_max // len(lines) + 1))
     if len(lines) > lines_max:
         lines = [line for line in lines if line]
-    return [clipped(line, columns) for line in lines[:lines_max]]
+    return [set_cell_size(line, columns).rstrip() for line in lines[:lines_max]]
 
 
 def report(found: TopResponse, limit: int, columns: int = 0) -> list[str]:

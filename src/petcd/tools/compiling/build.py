@@ -1,4 +1,4 @@
-"""Compiles a copy of petcd in a work directory, and shows a progress bar.
+"""Compiles a copy of petcd in a work directory.
 
     WORK/petcd/                the copy, with each extension next to its module
     WORK/..__mypyc.*.so        the shared library that holds the code of all extensions
@@ -15,15 +15,14 @@ import subprocess
 import sys
 import sysconfig
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from importlib.metadata import distributions
 from importlib.util import find_spec
 from pathlib import Path
 
-TOOLS = ("mypy~=2.5.0", "setuptools>=77")  # mypy's version must match pyproject.toml
+TOOLS = ("mypy~=2.5.0", "setuptools>=84.2")  # mypy's version must match pyproject.toml
 POLL_S = 0.5
-BAR_CELLS = 30
 # For the progress bar: the fractions of the build time spent translating Python to C, and compiling
 # that C code into the shared library. The rest is spent on the small per-module extensions, which
 # are built last.
@@ -63,7 +62,7 @@ def check_compiler() -> None:
         )
 
 
-def compile_copy(source: Path, work: Path) -> None:
+def compile_copy(source: Path, work: Path, show: Callable[[int], None] = lambda _: None) -> None:
     """Fills the directory `work` with a compiled copy of the package in `source`.
 
     Raises CannotCompile. No compiler keeps running after an error or an interruption.
@@ -89,7 +88,7 @@ def compile_copy(source: Path, work: Path) -> None:
                 start_new_session=True,
             )
             cleanup.callback(_kill, process)
-        watch(process, work / "log")
+        watch(process, work / "log", show)
     if process.returncode:
         raise CannotCompile(error_message((work / "log").read_text(errors="replace")))
     shutil.rmtree(work / "build")
@@ -140,24 +139,11 @@ def pip_install(*arguments: str) -> None:
         raise CannotCompile(f"pip install failed: {reason.removeprefix('ERROR: ')}")
 
 
-def watch(process: subprocess.Popen[bytes], log: Path) -> None:
-    """Draws the progress bar until `process` exits.
-
-    Without a terminal, the bar is drawn only once, and only if the process succeeds.
-    """
-    start = time.monotonic()
-    live = sys.stderr.isatty()
-    while True:
-        try:
-            process.wait(POLL_S)
-        except subprocess.TimeoutExpired:
-            if live:
-                draw(share_done(log.read_text(errors="replace")), time.monotonic() - start, "")
-            continue
-        if live or not process.returncode:
-            share = share_done(log.read_text(errors="replace")) if process.returncode else 1.0
-            draw(share, time.monotonic() - start, "\n")
-        return
+def watch(process: subprocess.Popen[bytes], log: Path, show: Callable[[int], None]) -> None:
+    """Passes the progress in percent to `show` until `process` exits."""
+    while process.poll() is None:
+        show(round(100 * share_done(log.read_text(errors="replace"))))
+        time.sleep(POLL_S)
 
 
 def share_done(log: str) -> float:
@@ -166,16 +152,6 @@ def share_done(log: str) -> float:
         return 0.0
     done, count = (UNIT_LINE.findall(log) or [(0, 1)])[-1]
     return TRANSLATION_SHARE + UNITS_SHARE * int(done) / int(count)
-
-
-def draw(share: float, seconds: float, end: str) -> None:
-    """Draws a line such as `compiling petcd  [########......]  31%  0:24`."""
-    what = "compiling petcd" if share else "translating to C"
-    bar = ("#" * int(share * BAR_CELLS)).ljust(BAR_CELLS, ".")
-    clock = f"{int(seconds) // 60}:{int(seconds) % 60:02}"
-    start = "\r" if sys.stderr.isatty() else ""
-    sys.stderr.write(f"{start}{what:<16}  [{bar}] {share:4.0%}  {clock}{end}")
-    sys.stderr.flush()
 
 
 def error_message(log: str) -> str:

@@ -1,7 +1,6 @@
 """From a member to a file to another member, by the commands."""
 
 import hashlib
-import io
 import json
 import os
 from collections.abc import Callable
@@ -12,7 +11,6 @@ import pytest
 
 import petcd.cli.etcdctl
 import petcd.cli.etcdutl
-from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.snapshot import fetch
 from petcd.client.snapshot_file import SnapshotCorrupt, SnapshotFile
 from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
@@ -340,7 +338,6 @@ class Stream:
 
 
 def test_a_stream_that_is_truncated_or_corrupt_saves_nothing(tmp_path) -> None:
-    console = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
     for blobs, why in (
         ((bytes(1024),), "checksum not found"),
         ((bytes(1024), bytes(32)), "checksum mismatch"),
@@ -348,12 +345,12 @@ def test_a_stream_that_is_truncated_or_corrupt_saves_nothing(tmp_path) -> None:
     ):
         stream: Any = Stream(*blobs)
         with pytest.raises(SnapshotCorrupt, match=why), SnapshotFile(tmp_path / "db") as file:
-            fetch(stream, file, None, console)
+            fetch(stream, file, None)
         assert not list(tmp_path.iterdir())
     data = bytes(1024)
     whole: Any = Stream(data, hashlib.sha256(data).digest())
     with SnapshotFile(tmp_path / "db") as file:
-        assert fetch(whole, file, None, console) == 1024 + 32
+        assert fetch(whole, file, None) == 1024 + 32
 
 
 def test_a_failed_flush_leaves_no_partial_snapshot(tmp_path) -> None:
