@@ -170,8 +170,8 @@ class SimIo(Io):
         return self.now()
 
     def wall_time(self) -> float:
-        """Return `now`, so the clocks of all clients agree."""
-        return self.now()
+        """Return the time of the members whose clocks have not been set."""
+        return self._sim.origin.epoch_s + self._sim.schedule.now_s
 
     def identity(self) -> bytes:
         return b"sim:1"

@@ -198,7 +198,10 @@ class Run:
         watches.register(self.router)
         if slot.users is not None:
             self._serve_users(engine, watches, slot.users)
-        change_listeners, takes = engine.watches.listeners, TakeService(engine.runtime)
+        change_listeners, takes = (
+            engine.watches.listeners,
+            TakeService(engine.runtime, self._wall_ns),
+        )
         takes.register(self.router)
         change_listeners.sources = takes.sources
         engine.cycles.state_hooks.append(takes.refresh)

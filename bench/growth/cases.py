@@ -194,7 +194,7 @@ log_in = rpc("Auth/Authenticate", name="app", password="app")
 WITHOUT_ARGUMENTS = (
     *("Lease/LeaseLeases", "Cluster/MemberList", "Maintenance/Alarm", "Maintenance/Status"),
     *("Maintenance/Hash", "Maintenance/HashKV", "Maintenance/Defragment", "Auth/UserList"),
-    *("Auth/RoleList", "Health/Check", "Health/List", "Usage/Usage", "Usage/Top"),
+    *("Auth/RoleList", "Health/Check", "Health/List", "Usage/Usage", "Usage/Top", "Claims/Now"),
 )
 CONSOLE_PAGES = ("Members", "Samples", "Doctor", "Top")
 PATHS = (

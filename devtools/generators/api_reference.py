@@ -21,13 +21,14 @@ SECTIONS = {
     "Leases and watches": "Lease Watch",
     "Cluster administration": "Members Maintenance AllLeases Users Roles",
     "Recipes": "Lock Election Singleton Leadership Registry Registration Service Balancer Cache "
-    "Queue Job JobCounts JobInfo Topic Message Group Barrier DoubleBarrier Counter",
+    "Queue Job JobCounts JobInfo JobWorker QueueInfo Topic Message Group "
+    "Barrier DoubleBarrier Counter",
     "Embedded server": "Server Clock",
     "Result types": " ".join(f"results.{name}" for name in petcd.results.__all__),
 }
 # Methods and attributes that only other modules of the client use.
 INTERNAL = (
-    *("take", "has_update", "tell", "claim_of", "finish", "give_back", "drop_claim", "behind"),
+    *("take", "has_update", "tell", "behind"),
     *("feed_from", "check_open", "describe", "during", "explain", "below"),
     *("what", "writer", "messages"),
 )

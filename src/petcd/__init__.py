@@ -60,7 +60,7 @@ lazy from petcd.client.blocking.recipes.singleton import Leadership, Singleton
 lazy from petcd.client.blocking.recipes.topic import Group, Message, Topic
 lazy from petcd.client.blocking.watches import Watch
 lazy from petcd.client.codecs import BYTES, JSON, TEXT, Codec
-lazy from petcd.client.job_reports import JobCounts, JobInfo
+lazy from petcd.client.job_reports import JobCounts, JobInfo, JobWorker, QueueInfo
 lazy from petcd.client.results import Event, KeyValue
 lazy from petcd.client.settings import Tls
 lazy from petcd.client.transactions import Delete, Get, Key, Put, Txn
@@ -115,6 +115,7 @@ __all__ = [
     "Job",
     "JobCounts",
     "JobInfo",
+    "JobWorker",
     "Key",
     "KeyValue",
     "Leadership",
@@ -125,6 +126,7 @@ __all__ = [
     "Message",
     "Put",
     "Queue",
+    "QueueInfo",
     "Registration",
     "Registry",
     "Roles",

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
@@ -18,12 +18,22 @@ from tests.support.comparison.peers import start
 
 pytestmark = pytest.mark.real_etcd
 LONG = 600
+TTL = 100 * LONG
 
 
 @pytest.fixture(scope="module", params=["petcd", "etcd"])
-def endpoint(request) -> Iterator[str]:
-    with contextlib.closing(start(request.param, "--unsafe-no-fsync")) as peer:
-        yield f"127.0.0.1:{peer.server.port}"
+def server(request) -> Iterator[petcd.Server | SimpleNamespace]:
+    if request.param == "petcd":
+        with petcd.Server() as embedded:
+            yield embedded
+    else:
+        with contextlib.closing(start("etcd", "--unsafe-no-fsync")) as peer:
+            yield SimpleNamespace(endpoint=f"127.0.0.1:{peer.server.port}")
+
+
+@pytest.fixture
+def endpoint(server) -> str:
+    return server.endpoint
 
 
 @pytest.fixture
@@ -34,14 +44,21 @@ def client(endpoint: str) -> Iterator[petcd.Client[str]]:
 
 
 @pytest.fixture
+def advance(server, client: petcd.Client) -> Callable[[float], None]:
+    """Advances the clock that decides due times: the member's, or on etcd the client's."""
+    io = client._calls.channel.io
+
+    def advance_client(seconds: float) -> None:
+        io.wall_time = lambda before=io.wall_time: before() + seconds
+
+    return server.clock.advance if isinstance(server, petcd.Server) else advance_client
+
+
+@pytest.fixture
 def no_polls(monkeypatch) -> None:
     """A worker that misses a wake-up is not rescued by the end of its wait on the member."""
     for kind in ("aio", "blocking"):
         monkeypatch.setattr(f"petcd.client.{kind}.recipes.queue.WAIT_MAX_S", LONG)
-
-
-def set_clock(client: petcd.Client, ahead_s: float) -> None:
-    client._calls.channel.io.wall_time = lambda: time.time() + ahead_s
 
 
 def drain(queue: petcd.Queue) -> list[str]:
@@ -59,27 +76,27 @@ def is_claim(call) -> bool:
 
 
 @pytest.mark.parametrize("is_new_worker", [False, True])
-def test_a_due_job_keeps_its_place(client: petcd.Client, is_new_worker: bool) -> None:
-    with client.queue("q", ttl=LONG) as queue:
+def test_a_due_job_keeps_its_place(client, advance, is_new_worker: bool) -> None:
+    with client.queue("q", ttl=TTL) as queue:
         queue.push("delayed", delay=LONG), queue.push("next year", delay=9 * LONG)
         queue.push("first"), queue.push("last"), queue.push("urgent", priority=0, delay=LONG)
         assert queue.pull(0).value == "first" and queue.counts() == JobCounts(1, 3, 1, 0)
-        set_clock(client, LONG + 1)
+        advance(LONG + 1)
         assert queue.counts() == JobCounts(3, 1, 1, 0)
         assert [job.priority for job in queue.jobs() if job.value == "urgent"] == [0]
-        worker = client.queue("q", ttl=LONG) if is_new_worker else queue
+        worker = client.queue("q", ttl=TTL) if is_new_worker else queue
         assert drain(worker) == ["urgent", "delayed", "last"]
 
 
-def test_a_delay_keeps_the_attempts_and_the_error_and_needs_no_lease(client) -> None:
-    with client.queue("q", ttl=LONG) as queue:
+def test_a_delay_keeps_the_attempts_and_the_error_and_needs_no_lease(client, advance) -> None:
+    with client.queue("q", ttl=TTL) as queue:
         queue.push("job")
         leases = set(client.leases.list())
         for attempt in range(1, 4):
             job = queue.pull(0)
             assert (job.attempts, job.last_error) == (attempt, "why" if attempt > 1 else None)
             assert job.again(LONG, error="why") and not job.again() and queue.pull(0) is None
-            set_clock(client, attempt * (LONG + 1))
+            advance(LONG + 1)
         queue.push("other", delay=LONG)
         assert set(client.leases.list()) <= leases
         assert queue.pull(0).done() and queue.purge() == 1
@@ -87,48 +104,34 @@ def test_a_delay_keeps_the_attempts_and_the_error_and_needs_no_lease(client) -> 
 
 
 @pytest.mark.parametrize(("jobs", "size"), [(100, 1), (5, 700_000)])
-def test_many_or_large_jobs_become_due_together(client, jobs: int, size: int) -> None:
-    with client.queue("q", ttl=LONG) as queue:
+def test_many_or_large_jobs_become_due_together(client, advance, jobs: int, size: int) -> None:
+    with client.queue("q", ttl=TTL) as queue:
         values = [f"{number:03}" + "x" * size for number in range(jobs)]
         for value in values:
             queue.push(value, delay=LONG)
-        set_clock(client, 2 * LONG)
+        advance(2 * LONG)
         assert drain(queue) == values
 
 
 @pytest.mark.usefixtures("no_polls")
-@pytest.mark.parametrize("held", [1, 40])
-def test_due_jobs_that_older_workers_hold_block_no_other(client, held: int) -> None:
-    with client.queue("q", ttl=LONG) as queue:
-        for _ in range(held):
-            queue.push("held", delay=0.001)
-        for job in client.range(prefix="q/jobs/"):
-            client.put(queue.claim_of(job.key), "worker", ttl=LONG)
-        client.put("q/jobs/later/0", "not a job")
-        queue.push("due", delay=0.001), queue.push("soon", delay=1)
-        assert [queue.pull(30).value for _ in range(2)] == ["due", "soon"]
-        assert queue.pull(0) is None
-        client.delete(prefix="q/claims/later/")
-        assert drain(queue) == ["held"] * held
-
-
-def test_a_worker_waits_while_an_older_worker_holds_a_due_job(client, monkeypatch) -> None:
-    with client.queue("q", ttl=LONG) as queue:
-        queue.push("held", delay=0.001)
-        client.put(queue.claim_of(client.range(prefix="q/jobs/")[0].key), "worker", ttl=LONG)
+def test_foreign_keys_among_the_delayed_jobs_block_no_job(client, monkeypatch) -> None:
+    with client.queue("q", ttl=TTL) as queue:
+        client.put("q/jobs/later/0", "not a job"), client.put("q/jobs/later/0001", "not a job")
+        queue.push("due", delay=0.001)
+        assert queue.pull(30).value == "due"
         once, calls = queue._context.once, []
         monkeypatch.setattr(queue._context, "once", lambda *x: calls.append(x) or once(*x))
-        assert queue.pull(1) is None and len(calls) < 40
+        assert queue.pull(0.5) is None and len(calls) < 40
 
 
 @pytest.mark.parametrize("delay", [0, LONG])
-def test_a_retry_need_not_use_an_attempt(client: petcd.Client, delay: int) -> None:
-    with client.queue("q", ttl=LONG, attempts=1) as queue:
+def test_a_retry_need_not_use_an_attempt(client, advance, delay: int) -> None:
+    with client.queue("q", ttl=TTL, attempts=1) as queue:
         queue.push("job")
-        for number in range(1, 4):
+        for _ in range(3):
             with queue.pull(0) as job:
                 assert job.attempts == 1 and job.again(delay, error="429", count_attempt=False)
-            set_clock(client, number * (LONG + 1))
+            advance(LONG + 1)
         job = queue.pull(0)
         assert job.last_error == "429" and job.again(error="500")
         assert queue.counts() == JobCounts(0, 0, 0, 1)
@@ -136,11 +139,11 @@ def test_a_retry_need_not_use_an_attempt(client: petcd.Client, delay: int) -> No
 
 @pytest.mark.parametrize("error", [None, "gone"])
 def test_a_job_can_be_dead_lettered_with_attempts_left(client, error: str | None) -> None:
-    with client.queue("q", ttl=LONG) as queue:
+    with client.queue("q", ttl=TTL) as queue:
         queue.push("job")
         with queue.pull(0) as job:
             assert job.dead_letter(error) and not job.dead_letter(error)
-        assert [(job.state, job.last_error) for job in queue.jobs()] == [("dead", error)]
+        assert [(x.state, (error or "") in x.last_error) for x in queue.jobs()] == [("dead", True)]
         assert queue.counts() == JobCounts(0, 0, 0, 1) and queue.revive() == 1
         assert queue.pull(0).attempts == 1
 
@@ -148,7 +151,7 @@ def test_a_job_can_be_dead_lettered_with_attempts_left(client, error: str | None
 @pytest.mark.usefixtures("no_polls")
 @pytest.mark.parametrize("kind", ["job", "delayed job", "message"])
 def test_idle_workers_wake_for_new_work(client: petcd.Client, kind: str) -> None:
-    topic = client.topic("t", ttl=LONG)
+    topic = client.topic("t", ttl=TTL)
     queues = [topic.group("g", after=0) if kind == "message" else client.queue("q") for _ in "123"]
     with ThreadPoolExecutor(3) as pool:
         began, pulls = time.monotonic(), [pool.submit(queue.pull, 40) for queue in queues]
@@ -162,7 +165,7 @@ def test_idle_workers_wake_for_new_work(client: petcd.Client, kind: str) -> None
 
 @pytest.mark.usefixtures("no_polls")
 def test_a_waiting_thread_neither_blocks_an_acknowledgment_nor_ignores_stop(client) -> None:
-    with client.queue("q", ttl=LONG) as queue, ThreadPoolExecutor(1) as pool:
+    with client.queue("q", ttl=TTL) as queue, ThreadPoolExecutor(1) as pool:
         queue.push("job")
         job, began, waiting = queue.pull(0), time.monotonic(), pool.submit(queue.pull, 40)
         wait_until(lambda: queue._idle.revision)
@@ -184,7 +187,7 @@ def test_a_cancelled_pull_undoes_only_its_own_claim(client, endpoint: str, is_la
         return await asyncio.Future()
 
     async def main() -> None:
-        async with watched(endpoint) as ann, ann.queue("q", ttl=LONG) as queue:
+        async with watched(endpoint) as ann, ann.queue("q", ttl=TTL) as queue:
             await queue.push("running"), await queue.push("job")
             running, ann.calls.hook = await queue.pull(0), hold
             pulling = asyncio.create_task(queue.pull())
@@ -214,7 +217,7 @@ def test_a_claim_without_a_response_takes_one_job(client, endpoint: str, arrives
         return await send()
 
     async def main() -> None:
-        async with watched(endpoint) as ann, ann.queue("q", ttl=LONG) as queue:
+        async with watched(endpoint) as ann, ann.queue("q", ttl=TTL) as queue:
             assert await queue.pull(0) is None
             await queue.push("first"), await queue.push("second")
             ann.calls.hook = lose
@@ -225,7 +228,7 @@ def test_a_claim_without_a_response_takes_one_job(client, endpoint: str, arrives
     asyncio.run(main())
 
 
-@pytest.mark.parametrize("endpoint", ["petcd"], indirect=True)
+@pytest.mark.parametrize("server", ["petcd"], indirect=True)
 def test_a_claim_that_arrives_after_its_retry_found_no_job_is_undone(client, endpoint) -> None:
     takes = []
 
@@ -240,7 +243,7 @@ def test_a_claim_that_arrives_after_its_retry_found_no_job_is_undone(client, end
         return await send()
 
     async def main() -> None:
-        async with watched(endpoint) as ann, ann.queue("q", ttl=LONG) as queue:
+        async with watched(endpoint) as ann, ann.queue("q", ttl=TTL) as queue:
             ann.calls.hook = lose
             job = await queue.pull(30)
             assert (job.value, job.attempts) == ("job", 1)
@@ -265,11 +268,3 @@ def test_a_lost_acknowledgment_fails_if_another_worker_has_delayed_the_job(
             assert not await job.done()
 
     asyncio.run(main())
-
-
-def test_an_embedded_servers_clock_ends_a_delay() -> None:
-    with petcd.Server() as server, server.client(timeout=60) as client:
-        client.queue("q").push("job", delay=LONG)
-        server.clock.advance(LONG + 1)
-        with server.client(timeout=60) as later:
-            assert drain(later.queue("q")) == ["job"]

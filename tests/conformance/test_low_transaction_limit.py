@@ -31,7 +31,7 @@ def limited(limit: int, *flags: str, server: str = "etcd") -> Iterator[petcd.Cli
 
 @pytest.mark.parametrize("limit", [5, 16])
 def test_jobs_are_counted_and_purged(limit: int) -> None:
-    with limited(limit) as client, client.queue("q", ttl=LONG) as queue:
+    with limited(limit) as client, client.queue("q", ttl=LONG, max_age=LONG) as queue:
         for _ in range(20):
             queue.push("job")
         assert queue.purge() == 20
@@ -88,7 +88,7 @@ def test_a_lost_response_duplicates_no_job(lost: int, is_late: bool) -> None:
 
     async def push(endpoint: str) -> None:
         async with WatchedClient(SimpleNamespace(endpoint=endpoint)) as ann:
-            ann.calls.hook, queue = lose, ann.queue("q", ttl=LONG)
+            ann.calls.hook, queue = lose, ann.queue("q", ttl=LONG, max_age=LONG)
             for value in "abcd":
                 await queue.push(value, timeout=60)
 
@@ -108,8 +108,8 @@ def test_a_push_leaves_room_for_a_worker_at_a_tenant_limit(limit: int) -> None:
                 with pytest.raises(errors.ResourceExhausted):
                     for _ in range(keys):
                         each.push("job")
-            # The producer needs a marker and two tally keys, and the worker a marker and a claim.
-            assert producer.size() == max(keys - 5, 0)
+            # The producer needs a marker, and the worker a marker and a claim.
+            assert producer.size() == keys - 3
             while producer.size():
                 assert worker.pull(0).done()
 

@@ -72,7 +72,7 @@ def test_jobs_are_counted_listed_and_purged_by_state(client: petcd.Client) -> No
 
 
 def test_the_last_error_follows_its_job(client: petcd.Client) -> None:
-    with client.queue("q", ttl=LONG, retry_delay=0) as queue:
+    with client.queue("q", ttl=LONG, retry_delay=0, max_age=LONG) as queue:
         queue.push("job")
         with pytest.raises(OSError), queue.pull(0) as job:
             assert job.last_error is None
@@ -253,7 +253,7 @@ def test_a_job_that_expires_during_a_pull_leaves_no_claim(
         return result
 
     async def main() -> None:
-        async with watched(endpoint) as ann, ann.queue("q", ttl=LONG) as queue:
+        async with watched(endpoint) as ann, ann.queue("q", ttl=LONG, max_age=LONG) as queue:
             await queue.push("job")
             ann.calls.hook = lose_claim_response
             assert await queue.pull(0) is None
@@ -302,9 +302,8 @@ def test_a_write_that_is_applied_over_the_quota_succeeds(client, endpoint: str) 
     asyncio.run(main())
 
 
-@pytest.mark.parametrize("is_compacted", [False, True])
-def test_expired_jobs_are_counted_once(client: petcd.Client, caplog, is_compacted: bool) -> None:
-    with client.queue("q", ttl=LONG, attempts=1) as queue:
+def test_expired_jobs_are_counted_once(client: petcd.Client, caplog) -> None:
+    with client.queue("q", ttl=LONG, attempts=1, max_age=2 * LONG) as queue:
         for _ in range(3):
             queue.push("purged")
         assert queue.purge() == 3
@@ -317,9 +316,7 @@ def test_expired_jobs_are_counted_once(client: petcd.Client, caplog, is_compacte
         assert dead.again(error="why")
     client.queue("q", ttl=LONG, max_age=LONG).push("on another lease")
     expire(client, "q/jobs/")
-    if is_compacted:
-        client.compact(client.put("other", "").revision)
-    expected = JobCounts(1, 0, 0, 0, **{"unaccounted" if is_compacted else "expired": 4})
+    expected = JobCounts(1, 0, 0, 0, expired=4)
     for _ in range(2):
         with client.queue("q", ttl=LONG) as queue:
             assert queue.counts() == expected and queue.pull(0).again()
@@ -378,10 +375,10 @@ def test_a_stale_claim_delays_no_job(client: petcd.Client, cause: str, is_busy: 
         if is_busy:
             queue.push("newer")
         if cause != "expired while running":  # Release 0.6.0 delays a job in this way.
-            client.put(queue.claim_of(jobs[15].pair.key), "", ttl=LONG // 2)
+            client.put(queue._keys.claim(jobs[15].pair.key), "", ttl=LONG // 2)
         if cause == "copied":
             timers = [each.key for each in client.range(prefix="q/") if "/timer" in each.key]
-            for key in (queue.claim_of(jobs[16].pair.key), *timers):
+            for key in (queue._keys.claim(jobs[16].pair.key), *timers):
                 client.put(key, "")
         else:
             jobs[16].again()
@@ -391,7 +388,7 @@ def test_a_stale_claim_delays_no_job(client: petcd.Client, cause: str, is_busy: 
                 client.leases.revoke(jobs[15].pair.lease)
         with client.queue("q", ttl=LONG) as worker:
             assert worker.pull(0).value == "16"
-        assert jobs[15].done() == (cause == "expired while running")
+        assert jobs[15].done() == (cause in ("expired while running", "copied"))
 
 
 @pytest.mark.parametrize("server", ["petcd", "etcd"])

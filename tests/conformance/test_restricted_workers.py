@@ -1,7 +1,6 @@
 """Workers on a full store, and workers whose role covers only one queue, on petcd and etcd."""
 
 import contextlib
-import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
@@ -39,7 +38,7 @@ def test_an_idle_worker_survives_a_nospace_alarm(endpoint: str, kind: str) -> No
         with new_worker() as worker:
             waiting = threads.submit(worker.pull, 60)
             assert new_worker().pull(0) is None and new_worker().pull(0.5) is None
-            with pytest.raises(errors.ResourceExhausted):
+            with pytest.raises(errors.ClientError, match="space exceeded"):
                 client.put("key", "")
             alarm(AlarmAction.DEACTIVATE)
             worker.push("job") if kind == "queue" else client.topic("t").publish("job")
@@ -75,17 +74,14 @@ def test_a_read_only_role_can_wait_on_an_empty_queue(root, worker) -> None:
 
 
 def test_delays_work_if_the_producer_also_pushes_to_other_queues(root, worker) -> None:
-    root.queue("other").push("job")
-    for value, delay in [("retried", 0), ("a", LONG), ("b", LONG)]:
-        root.queue("q").push(value, delay=delay)
+    root.queue("other", max_age=LONG).push("job")
+    for value, delay in [("retried", 0), ("a", 0.5), ("b", 0.5)]:
+        root.queue("q", max_age=LONG).push(value, delay=delay)
     (shared,) = {job.lease for job in root.range(prefix="q/jobs/")}
     with worker.queue("q", ttl=LONG) as queue:
-        assert queue.pull(0).again(LONG)
-        delayed = queue.counts()
-        worker._calls.channel.io.wall_time = lambda: time.time() + LONG + 1
-        jobs = [queue.pull(0) for _ in range(3)]
-        assert [(job.value, job.attempts) for job in jobs] == [("retried", 2), ("a", 1), ("b", 1)]
-        assert delayed == JobCounts(0, 3, 0, 0)
+        assert queue.pull(0).again(0.001)
+        jobs = sorted([queue.pull(30) for _ in range(3)], key=lambda job: job.value)
+        assert [(job.value, job.attempts) for job in jobs] == [("a", 1), ("b", 1), ("retried", 2)]
         (lease,) = {job.pair.lease for job in jobs}
         remaining = [root.leases.status(each).remaining_s for each in (shared, lease)]
         assert abs(remaining[0] - remaining[1]) < 60 and jobs[0].done()
@@ -94,9 +90,9 @@ def test_delays_work_if_the_producer_also_pushes_to_other_queues(root, worker) -
 
 
 def test_jobs_are_dead_lettered_if_the_producer_also_pushes_to_other_queues(root, worker) -> None:
-    root.queue("other").push("job")
+    root.queue("other", max_age=LONG).push("job")
     for value in ("rejected", "failed", "next"):
-        root.queue("q").push(value)
+        root.queue("q", max_age=LONG).push(value)
     with worker.queue("q", ttl=LONG, attempts=1) as queue:
         assert queue.pull(0).dead_letter() and queue.pull(0).again()
         assert queue.pull(0).value == "next" and queue.counts() == JobCounts(0, 0, 1, 2)

@@ -20,9 +20,8 @@ class JobCounts:
         skipped (int): Messages that were deleted before the consumer group read them, since the
             group was created. Always 0 for a queue.
         expired (int): Jobs that reached `max_age` before they were finished or dead-lettered.
-        unaccounted (int): Jobs whose expiry could not be confirmed, because the store's history was
-            compacted first. They expired, unless they were deleted by hand, or finished by a worker
-            older than 0.6.0 or while the store was full.
+        unaccounted (int): Jobs that a client before 0.8.0 found missing, and whose expiry it could
+            not confirm.
     """
 
     waiting: int
@@ -40,20 +39,56 @@ class JobCounts:
 
 
 @dataclass(frozen=True)
+class QueueInfo:
+    """A queue, returned by `client.queues`.
+
+    Attributes:
+        name (str): The queue's name.
+        counts (JobCounts): The numbers of its jobs.
+        oldest_age (float | None): The result of `Queue.oldest_age`, in seconds.
+    """
+
+    name: str
+    counts: JobCounts
+    oldest_age: float | None
+
+
+@dataclass(frozen=True)
+class JobWorker:
+    """The worker that is running a job.
+
+    Attributes:
+        host (str): The name of the worker's host.
+        pid (int): The worker's process ID.
+        started_at (float | None): When the worker claimed the job, in seconds since 1970.
+    """
+
+    host: str
+    pid: int
+    started_at: float | None
+
+
+@dataclass(frozen=True)
 class JobInfo[V]:
-    """A stored job, yielded by `Queue.jobs`.
+    """A stored job, from `Queue.jobs` or `Queue.get`.
 
     Attributes:
         pair (KeyValue): The job's key and value in the store.
         state (str): `"waiting"`, `"delayed"`, `"running"` or `"dead"`.
         priority (int): The priority with which the job was pushed.
-        last_error (str | None): The last error that a worker recorded for the job.
+        last_error (str | None): The last error that a worker recorded. A dead job always has one.
+        id (str): The ID that `Queue.push` returned.
+        attempts (int): How many times the job has been delivered.
+        worker (JobWorker | None): The worker of a running job, unless it is older than 0.8.0.
     """
 
     pair: KeyValue[V]
     state: JobState
     priority: int
     last_error: str | None = None
+    id: str = ""
+    attempts: int = 0
+    worker: JobWorker | None = None
 
     @property
     def value(self) -> V:

@@ -106,7 +106,7 @@ class ClientServices:
         watches = WatchService(engine.watches.hub, host, rejected)
         self.queues = Queues(engine.watches.hub, host)
         observations = Observations(self.queues)
-        self._takes = TakeService(host)
+        self._takes = TakeService(host, engine.context.environment.wall_ns)
         engine.watches.listeners.sources = self._takes.sources
         self._storage = StorageUsage(host, engine.opened.backend)
         self.top = Top(

@@ -289,6 +289,8 @@ CLAIMS: Final = _service(
     "petcd.Claims",
     Take=(take.TakeRequest, take.TakeResponse,
         UNARY, WRITE, BY_KEY, LIMITED, PREFIXED, CHANGES, VOTER, BLOCKS, []),
+    Now=(take.NowRequest, take.NowResponse,
+        UNARY, READ, USER, LIMITED, GLOBAL, UNAUDITED, VOTER, NORMAL, []),
 )  # fmt: skip
 HEALTH: Final = _service(
     "grpc.health.v1.Health",

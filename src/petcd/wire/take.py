@@ -1,7 +1,8 @@
-"""Messages of `/petcd.Claims/Take`, which claims the first free key of a range, or waits for one.
+"""Messages of `petcd.Claims`, whose Take claims the first free key of a range, or waits for one.
 
     source_prefix + X    a source key
     claim_prefix + X     its twin; the source key is free while the twin is absent or has no lease
+    source_end + DUE/X   with `timed`, a key that becomes the source key X at the time DUE
 
 `api.v3.take` has the handler. etcd and petcd before 0.7.0 respond with the status Unimplemented.
 """
@@ -10,6 +11,7 @@ from petcd.wire.codec import BOOL, BYTES, INT64, REPEATED, Message, field
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Compare, KeyValue, RequestOp, ResponseOp
 
+NOW = b"/petcd.Claims/Now"
 SIGNALS_MAX = 4
 """The most signals in one request. The member watches each signal for as long as a call waits."""
 
@@ -37,6 +39,10 @@ class TakeRequest(Message):
     after `signal_revision` ends the wait of one call: the newest with the same range and signals.
     The member knows nothing about the time before the first call with these ranges and signals, so
     a caller should keep them constant, and pass the revision of its last response.
+
+    With `timed`, the member appends its time to `claim_value`, and first moves the due keys to the
+    source range, with their values and leases. Both times are in milliseconds since 1970,
+    and DUE has 13 digits. The caller needs the permissions for those moves.
     """
 
     source_prefix: bytes = field(1, BYTES)
@@ -50,6 +56,24 @@ class TakeRequest(Message):
     failure: list[RequestOp] = field(9, RequestOp, REPEATED)  # only ranges
     signals: list[Signal] = field(10, Signal, REPEATED)
     signal_revision: int = field(11, INT64)
+    timed: bool = field(12, BOOL)
+
+
+class EncodedTake(Message):
+    """A `TakeRequest` whose comparisons and operations are not decoded."""
+
+    source_prefix: bytes = field(1, BYTES)
+    source_end: bytes = field(2, BYTES)
+    claim_prefix: bytes = field(3, BYTES)
+    lease: int = field(4, INT64)
+    claim_value: bytes = field(5, BYTES)
+    wait_ms: int = field(6, INT64)
+    compare: list[bytes] = field(7, BYTES, REPEATED)
+    success: list[bytes] = field(8, BYTES, REPEATED)
+    failure: list[bytes] = field(9, BYTES, REPEATED)
+    signals: list[Signal] = field(10, Signal, REPEATED)
+    signal_revision: int = field(11, INT64)
+    timed: bool = field(12, BOOL)
 
 
 class TakeResponse(Message):
@@ -64,3 +88,15 @@ class TakeResponse(Message):
     kv: KeyValue | None = field(2, KeyValue)  # the source key after the claim
     rejected: bool = field(3, BOOL)
     responses: list[ResponseOp] = field(4, ResponseOp, REPEATED)
+    timed: bool = field(5, BOOL)  # as in the request; petcd 0.7.0 ignores that field
+
+
+class NowRequest(Message):
+    """Read the clock by which Take moves delayed keys, after a linearizable read."""
+
+
+class NowResponse(Message):
+    """The member's time in milliseconds since 1970."""
+
+    header: ResponseHeader | None = field(1, ResponseHeader)
+    time_ms: int = field(2, INT64)

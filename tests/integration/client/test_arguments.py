@@ -207,6 +207,11 @@ def picks(trial: Trial) -> list:
     return [balancer.pick(), balancer.pick()]
 
 
+def lists_second_queue(trial: Trial) -> bool:
+    trial.enter_context(trial.client.queue("second")).push("")
+    return bool(trial.new())
+
+
 class Case(NamedTuple):
     """`observe` returns False with the value `off`, and True with the value `on`."""
 
@@ -238,6 +243,7 @@ CASES = {
         "round robin", "weighted", lambda trial: len({s.key for s in picks(trial)}) == 1
     ),
     "lease timeout": Case(0, timedelta(seconds=WAIT_S), granted),
+    "queues prefix": Case("first", "second", lists_second_queue),
     "cache prefix": Case("first", "second", cached),
     "cache codec": Case(None, petcd.JSON, cached_number),
     "election codec": Case(None, petcd.JSON, lambda trial: trial.stored()[0].value == '""'),

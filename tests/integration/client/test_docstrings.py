@@ -42,7 +42,6 @@ RETURNED_BY_CLIENTS = {
 # Methods of public classes that only other modules of the client call.
 INTERNAL_METHODS = {
     *("Watch.take", "Topic.behind", "Group.feed_from"),
-    *("Queue.claim_of", "Queue.finish", "Queue.give_back", "Queue.drop_claim"),
 }
 # The classes that applications instantiate. Their docstring documents the constructor.
 CONSTRUCTED = [

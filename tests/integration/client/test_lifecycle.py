@@ -217,17 +217,16 @@ def test_a_worker_finishes_its_job(petcd_client: petcd.Client, method: str, call
     until(lambda: method == "stop" or job.lost)
 
 
-def test_a_failed_job_is_retried_with_backoff(petcd_client: petcd.Client, monkeypatch) -> None:
-    times = [1000.0]
-    monkeypatch.setattr(type(petcd_client._recipe_context()), "wall_time", lambda _: times[-1])
+def test_a_failed_job_is_retried_with_backoff(petcd_server, petcd_client: petcd.Client) -> None:
     petcd_client.queue("q").push("job")
-    for _ in range(4):
+    for delay in (100, 200, 300, 10):
         with petcd_client.queue("q", attempts=4, retry_delay=100) as queue:
             with pytest.raises(KeyError), queue.pull(0) as job:
                 raise KeyError
+            petcd_server.clock.advance(delay - 10 + 0.001)
             assert queue.pull(0) is None and not job.done()
-        times += [int(job.key.split("/")[3]) / 1000 for job in petcd_client.range(prefix="q/jobs/")]
-    assert times == [1000, 1100, 1300, 1600] and len(queue.dead()) == 1
+        petcd_server.clock.advance(10)
+    assert len(queue.dead()) == 1
 
 
 @pytest.mark.parametrize("limit", [{"prefix_keys_limits": "q=9"}, {"prefix_bytes_limits": "q=900"}])

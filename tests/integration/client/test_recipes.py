@@ -152,17 +152,17 @@ def test_a_job_is_requeued_only_while_it_is_not_lost(petcd_server: petcd.Server)
     asyncio.run(main())
 
 
-def test_a_job_that_is_dead_meanwhile_was_not_done(petcd_server: petcd.Server) -> None:
+def test_a_job_that_died_in_another_delivery_was_not_done(petcd_server: petcd.Server) -> None:
     async def main() -> None:
         async with WatchedClient(petcd_server) as ann, petcd.AsyncClient(ann.endpoints) as bob:
-            mine, theirs = ann.queue("q"), bob.queue("q", attempts=1)
+            mine, theirs = ann.queue("q"), bob.queue("q", attempts=2)
             await mine.push("1")
             job = await mine.pull()
 
             async def lose(call: Call, send: Send) -> object:
                 ann.calls.hook = as_it_is
                 await bob.leases.revoke(job._lease.id)  # Simulate a long partition of this worker.
-                assert await theirs.pull(timeout=0) is None
+                assert await (await theirs.pull(timeout=0)).again(error="why")
                 raise errors.OutcomeUnknown("lost")
 
             ann.calls.hook = lose
@@ -172,27 +172,24 @@ def test_a_job_that_is_dead_meanwhile_was_not_done(petcd_server: petcd.Server) -
     asyncio.run(main())
 
 
-def test_a_job_that_was_reported_as_lost_is_not_ended_by_a_late_request(
-    petcd_server: petcd.Server,
-) -> None:
+def test_a_late_acknowledgment_does_not_end_another_delivery(petcd_server: petcd.Server) -> None:
     async def main() -> None:
         async with WatchedClient(petcd_server) as ann, petcd.AsyncClient(ann.endpoints) as bob:
             queue = ann.queue("q")
             await queue.push("1")
-            job = await queue.pull()
-            late: list[Send] = []
+            job, late, copies = await queue.pull(), [], []
 
             async def hold_back(call: Call, send: Send) -> object:
                 late.append(send)
                 ann.calls.hook = as_it_is
-                # The lease is lost locally, but is still alive in the cluster.
-                job._lease._session.deadline = ann._leases.now()
+                await bob.leases.revoke(job._lease.id)
+                copies.append(await bob.queue("q").pull(0))
                 raise errors.OutcomeUnknown("lost")
 
             ann.calls.hook = hold_back
             assert not await job.done()
             await late[0]()
-            assert (await bob.queue("q").pull(timeout=0)).value == "1"
+            assert await queue.size() == 1 and await copies[0].done()
 
     asyncio.run(main())
 
@@ -200,7 +197,7 @@ def test_a_job_that_was_reported_as_lost_is_not_ended_by_a_late_request(
 def test_jobs_of_one_client_share_a_lease_that_tracks_their_age(petcd_server: petcd.Server) -> None:
     with petcd.Client(petcd_server.endpoint) as client:
         for name in ("a", "b"):
-            with client.queue(name) as queue:
+            with client.queue(name, max_age=600) as queue:
                 queue.push("1")
         assert len({pair.lease for pair in client.range(prefix="") if pair.lease}) == 1
 

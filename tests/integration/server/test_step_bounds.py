@@ -114,7 +114,7 @@ GENERATED_ONLY = """
     Defragment Hash HashKV Snapshot MoveLeader Downgrade AuthEnable AuthDisable AuthStatus
     Authenticate UserAdd UserList UserDelete UserChangePassword UserGrantRole UserRevokeRole RoleAdd
     RoleList RoleGrantPermission RoleRevokePermission Unlock Campaign Proclaim Resign Check
-    List
+    List Now
 """.split()  # noqa: SIM905
 
 # These routes may never complete their response.

@@ -291,7 +291,10 @@ async def a_queue_has_limits(ann: petcd.AsyncClient, bob: petcd.AsyncClient) -> 
         try:
             await queue.push("3")
         except errors.ResourceExhausted as error:
-            assert str(error) == "push to 'q': the queue is full (max_jobs=2)"
+            assert (
+                str(error)
+                == "push to 'q': the queue is full (max_jobs=2, which includes dead jobs)"
+            )
         job = await queue.pull()
         assert 60 <= (await bob.leases.status(job.pair.lease)).ttl <= 70
 
@@ -614,7 +617,7 @@ async def a_claim_without_a_lease_holds_no_job(
 ) -> None:
     async with ann.queue("q") as mine, bob.queue("q") as theirs:
         await mine.push("job")
-        await ann.put(mine.claim_of((await ann.range(prefix="q/jobs/"))[0].key), "copied")
+        await ann.put(mine._keys.claim((await ann.range(prefix="q/jobs/"))[0].key), "copied")
         async with await theirs.pull(0):
             assert await mine.pull(0) is None
 

@@ -46,7 +46,7 @@ from petcd.wire.lease import (
 )
 from petcd.wire.lock import LockRequest, UnlockRequest
 from petcd.wire.rpcs import json_routes
-from petcd.wire.take import Signal, TakeRequest
+from petcd.wire.take import NowRequest, Signal, TakeRequest
 from petcd.wire.usage import TopRequest, UsageRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest
 
@@ -188,6 +188,7 @@ OTHERS = (
         *(ONLY_ROOT, "invalid downgrade target version"),
     ),
     Row("Maintenance/Snapshot", m.SnapshotRequest(), ONLY_ROOT),
+    Row("Claims/Now", NowRequest(), USERS),
     Row("Claims/Take", take(), READERS),
     Row("Claims/Take", take(lease=5), ONLY_ROOT),
     Row("Claims/Take", take(source_prefix=b"none/"), ONLY_ROOT),

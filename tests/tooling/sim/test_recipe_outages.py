@@ -185,7 +185,39 @@ def test_a_lost_lock_or_job_is_not_handed_on_before_its_holder_gives_it_up() -> 
         async with client.lock("a", ttl=TTL_S) as lock:
             await outlast_the_ttl(sim, client, lambda: client.io.sleep(0))
             assert lock.lost and not await client.lock("a").acquire(timeout=5)
-        assert job.lost and await jobs.pull(0) is None and await job.done()
+        assert await jobs.pull(0) is None and await job.done()
+
+    sim.run_actor(client, main)
+
+
+@pytest.mark.parametrize("outages", [1, 2])
+def test_a_worker_resumes_the_claims_that_outlast_an_outage(outages: int) -> None:
+    sim = FaultFree()
+    client = SimClient(sim, "owner")
+
+    async def main() -> None:
+        jobs, rival = (client.queue("q", ttl=TTL_S) for _ in range(2))
+        await jobs.push("runs"), await jobs.push("given up")
+        job, other = await jobs.pull(), await jobs.pull()
+        for _ in range(outages):
+            await outlast_the_ttl(sim, client, other.again)
+            await client.io.sleep(3 * TTL_S)
+        assert not job.lost and (await client.transaction([job.guard], [])).succeeded
+        assert (await rival.pull(0)).value == "given up" and await rival.pull(0) is None
+        assert (await jobs.get(job.id)).worker.host == "sim" and await job.done()
+
+    sim.run_actor(client, main)
+
+
+def test_a_job_that_is_finished_during_a_long_outage_is_not_delivered_again() -> None:
+    sim = FaultFree()
+    client = SimClient(sim, "owner")
+
+    async def main() -> None:
+        jobs = client.queue("q", ttl=TTL_S)
+        await jobs.push("")
+        await outlast_the_ttl(sim, client, (await jobs.pull()).done)
+        assert await jobs.pull(3 * TTL_S) is None and not await jobs.size()
 
     sim.run_actor(client, main)
 

@@ -71,10 +71,11 @@ class World:
 
     def __init__(self, cluster):
         self.cluster, self.services, self._routers = cluster, {}, {}
+        self.now_ms = 1000
         cluster.run_until(lambda: all(cluster[name].published for name in cluster.nodes))
         for name in cluster.nodes:
             engine = cluster[name].engine
-            service = self.services[name] = TakeService(engine.runtime)
+            service = self.services[name] = TakeService(engine.runtime, lambda: self.now_ms * 10**6)
             engine.watches.listeners.sources = service.sources
             service.register(self._routers.setdefault(name, Router()))
         cluster.run(5)  # The members agree on the cluster version.
@@ -119,6 +120,40 @@ class World:
 @pytest.fixture
 def trio(in_memory_cluster):
     return World(in_memory_cluster("a", "b", "c"))
+
+
+TIMED = {"source_end": b"j/later/", "timed": True}
+
+
+def delayed(due_ms, name, value=b"", lease=0):
+    return put(b"j/later/%013d/%b" % (due_ms, name), value, lease)
+
+
+def test_a_due_key_moves_with_its_value_and_lease_before_any_claim(trio):
+    trio.write(delayed(1000, b"1", b"x", 2), delayed(1001, b"0"), put(b"j/2"), put(b"j/later/0"))
+    taken = trio.take("b", claim_value=b"me ", **TIMED)
+    trio.cluster.run(0.1)
+    assert (taken.kv.key, taken.kv.value, taken.kv.lease, taken.timed) == (b"j/1", b"x", 2, True)
+    assert trio.pair(b"c/1").value == b"me 1000" and trio.take(**TIMED).kv.key == b"j/2"
+    assert trio.take(**TIMED).kv is None
+
+
+def test_a_step_of_the_clock_gives_a_due_key_to_the_first_waiting_call(trio):
+    calls = [trio.waiting(**TIMED) for _ in range(5)]
+    trio.write(delayed(10**9, b"1"))
+    trio.cluster.run(1)
+    before, trio.now_ms = trio.store.revision, 10**9
+    assert calls[0].answer is None and trio.answer(calls[0], 0.5).kv.key == b"j/1"
+    trio.cluster.run(1)
+    assert trio.store.revision == before + 2 and not any(call.answer for call in calls[1:])
+
+
+def test_a_call_moves_one_batch_and_all_due_keys_are_claimed(trio):
+    trio.write(*[delayed(number, b"%03d" % number) for number in range(100)])
+    before = trio.store.revision
+    assert trio.take(**TIMED).header.revision == before + 2
+    calls = [trio.start(name, **TIMED) for name in "abc" * 33]
+    assert len({trio.answer(call).kv.key for call in calls}) == 99
 
 
 def test_a_claim_puts_the_twin_rewrites_the_key_and_runs_success(trio):

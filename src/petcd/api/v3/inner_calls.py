@@ -71,6 +71,27 @@ class InnerCall:
         self._resume(CallError(code, message))
 
 
+class InnerTxn(InnerCall):
+    """A transaction that is dropped if its client has gone, and whose response stays in parts."""
+
+    __slots__ = ("response",)
+
+    def __init__(self, call: CancellableCall) -> None:
+        response = self.response = Promise[list[bytes]]()
+        super().__init__(
+            call, lambda end: response.resolve([end] if isinstance(end, bytes) else end)
+        )
+
+    @property
+    def cancelled(self) -> bool:
+        """Whether the client has gone."""
+        return bool(getattr(self._call, "cancelled", False))
+
+    def reply_parts(self, parts: list[bytes]) -> None:
+        """Resume the outer call."""
+        self.response.resolve(parts)
+
+
 def inner_call(
     call: CancellableCall, handler: Callable[..., Any], request: Message
 ) -> Promise[bytes]:

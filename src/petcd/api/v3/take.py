@@ -5,7 +5,7 @@
                            |    v no key is free v
                            '--- read transaction ----------------> response without a key
 
-Both transactions go through the Txn handler with the caller's credentials, so its permissions and
+All transactions go through the Txn handler with the caller's credentials, so its permissions and
 limits apply, and etcd members apply the Raft entry like any other.
 
 Why this is safe:
@@ -19,11 +19,13 @@ Why this is safe:
   comparison could say the same, but every member would evaluate it for all claimed keys.
 * **"No key" is true.** After a linearizable read, the source had no free key, not even one that
   another call was claiming. No key became free from then until the read transaction had ended.
+* **A delayed key moves once, and not early.** The move requires that the key is unchanged. One call
+  per source moves the keys that are due by this member's clock, and "no key" requires that none is.
 * **A caller learns only what it may read.** It needs read permission for all ranges before the
   member tracks them, and again after each wait. Losing that permission ends the wait.
 """
 
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from itertools import count
 from typing import Any, Final
 
@@ -31,32 +33,31 @@ from petcd.api.errors import INVALID_ARGUMENT, CallError
 from petcd.api.large_responses import SMALL_BYTES
 from petcd.api.permission_changes import PermissionChanges
 from petcd.api.service_host import Host, read_barrier
-from petcd.api.tasks import Promise
-from petcd.api.v3.inner_calls import InnerCall
+from petcd.api.v3.header import header_message
+from petcd.api.v3.inner_calls import InnerTxn
 from petcd.api.v3.kv import KvService
-from petcd.api.v3.take_sources import Range, Ranges, Source, Sources, Waiter
+from petcd.api.v3.take_sources import MOVE, Range, Ranges, Source, Sources, Waiter
 from petcd.api.v3.take_transactions import (
-    EncodedTake,
     claim_txn,
     claimed_response,
     has_only_reads,
+    move_txn,
     read_txn,
     unclaimed_response,
 )
-from petcd.api.v3.unary import authorize, run_steps, unary_handler
+from petcd.api.v3.unary import authorize, run_steps, serve_unary, unary_handler
 from petcd.base import steps
 from petcd.base.memory_budget import holder_of
 from petcd.core.auth import Identity
 from petcd.core.member.errors import RequestTooLarge, Stopped
 from petcd.core.mvcc.errors import EmptyKey, TooManyOperations
 from petcd.transport.grpc_status import CANCELLED
-from petcd.transport.http2.call import CancellableCall
 from petcd.transport.router import Router
 from petcd.wire import rpcs
 from petcd.wire.outlines import TxnParts, split_txn
 from petcd.wire.ranges import FROM_KEY, prefix_end
 from petcd.wire.stepwise import decode_steps, is_light
-from petcd.wire.take import SIGNALS_MAX, Signal
+from petcd.wire.take import SIGNALS_MAX, EncodedTake, NowRequest, NowResponse, Signal
 
 # A longer wait would let a paused client receive a key, and hide a lost leader, for longer.
 WAIT_MS_MAX: Final = 30_000
@@ -66,20 +67,21 @@ ITEM_BYTES: Final = 48
 
 
 class TakeService:
-    """The handler of Take. The server must call `refresh` after it has applied entries."""
+    """The handlers of Take and Now. The server must call `refresh` after it has applied entries."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, wall_ns: Callable[[], int]) -> None:
         self.host = host
         self.kv = KvService(host)
-        self.sources = Sources(host)
+        self.sources = Sources(host, wall_ns)
         self.refresh = PermissionChanges(host, self._recheck_steps).refresh
         self._calls: dict[_Take, None] = {}
         self._numbers = count()
         self._is_closed = False
 
     def register(self, router: Router) -> None:
-        """Add the method to the router."""
+        """Add the methods to the router."""
         router.serve(rpcs.CLAIMS, Take=unary_handler(self.host.tasks, bytes, self._take))
+        serve_unary(router, self.host.tasks, rpcs.CLAIMS, Now=self._now)
 
     def close(self) -> None:
         """Fail the waiting calls at shutdown. Claims that are already proposed complete."""
@@ -87,13 +89,19 @@ class TakeService:
         for take in list(self._calls):
             take.end(Stopped())
 
+    async def _now(self, call: Any, request: NowRequest) -> NowResponse:
+        if not self.host.member.read_is_confirmed():
+            await read_barrier(self.host)
+        header = header_message(self.host, self.host.member.store.revision)
+        return NowResponse(header=header, time_ms=self.sources.now_ms())
+
     async def _take(self, call: Any, body: bytes) -> list[bytes]:
         host = self.host
         if is_light(EncodedTake, body):
             request = EncodedTake.decode(body)
         else:
-            steps = decode_steps(EncodedTake, body, max(host.max_txn_ops, SIGNALS_MAX))
-            request = await run_steps(host, steps, name="Take", caller=call)
+            decoding = decode_steps(EncodedTake, body, max(host.max_txn_ops, SIGNALS_MAX))
+            request = await run_steps(host, decoding, name="Take", caller=call)
         if len(body) > host.max_request_bytes:
             raise RequestTooLarge(len(body), host.max_request_bytes)
         take = _Take(self, call, request, next(self._numbers))
@@ -174,6 +182,8 @@ class _Take:
                 self.end_if_denied()
             if key is None:
                 await self._catch_up()  # A member without a leader must not report "no key".
+            elif key == MOVE:
+                await self._move(source)
             elif response := await self._claim(key):
                 return response
 
@@ -193,10 +203,10 @@ class _Take:
                 return None
             signalled = source.signal_revision
             self._has_reported = self._request.signal_revision < signalled <= read.revision
-        return unclaimed_response(read)
+        return unclaimed_response(self._request, read)
 
     async def _next_offer(self, source: Source, wait_s: float) -> bytes | None:
-        """Return a key to claim, or None if no key is free after `wait_s` or after a signal."""
+        """Return a key to claim, MOVE, or None if no key is free after `wait_s` or a signal."""
         if self._error is not None:
             raise self._error
         waiter = self._waiter
@@ -205,19 +215,26 @@ class _Take:
             source.hurry(waiter)
         return await waiter.turn
 
+    async def _move(self, source: Source) -> None:
+        try:
+            if moves := source.due_pairs():
+                await self._txn(move_txn(moves))
+        finally:
+            source.moved(self._waiter)
+
     async def _claim(self, key: bytes) -> list[bytes] | None:
         """Return the response, or None if `compare` holds but the key was no longer free."""
-        twin = self._ranges.twin(key)
+        twin, now_ms = self._ranges.twin(key), self._service.sources.now_ms()
         try:
-            claim = await self._txn(claim_txn(self._request, key, twin))
+            claim = await self._txn(claim_txn(self._request, key, twin, now_ms))
         finally:
             self._service.sources.release(twin)
         if claim.succeeded:
-            return claimed_response(claim)
+            return claimed_response(self._request, claim)
         if not self._request.compare:
             return None
         read = await self._txn(read_txn(self._request))
-        return None if read.succeeded else unclaimed_response(read)
+        return None if read.succeeded else unclaimed_response(self._request, read)
 
     async def _catch_up(self) -> None:
         if not self._host.member.read_is_confirmed():
@@ -229,7 +246,7 @@ class _Take:
             raise denial
         if self._error is not None:
             raise self._error
-        inner = _InnerTxn(self._call)
+        inner = InnerTxn(self._call)
         self._service.kv.txn(inner, body)
         return split_txn(await inner.response)
 
@@ -238,27 +255,6 @@ class _Take:
             is_single = end == start + b"\0"
             range_end = b"" if is_single else end or FROM_KEY
             self._host.member.applier.access.check_range(who, start, range_end)
-
-
-class _InnerTxn(InnerCall):
-    """A transaction that is dropped if its client has gone, and whose response stays in parts."""
-
-    __slots__ = ("response",)
-
-    def __init__(self, call: CancellableCall) -> None:
-        response = self.response = Promise[list[bytes]]()
-        super().__init__(
-            call, lambda end: response.resolve([end] if isinstance(end, bytes) else end)
-        )
-
-    @property
-    def cancelled(self) -> bool:
-        """Whether the client has gone."""
-        return bool(getattr(self._call, "cancelled", False))
-
-    def reply_parts(self, parts: list[bytes]) -> None:
-        """Resume the outer call."""
-        self.response.resolve(parts)
 
 
 def _checked_ranges(request: EncodedTake, operations_max: int) -> Ranges:
@@ -281,11 +277,14 @@ def _checked_ranges(request: EncodedTake, operations_max: int) -> Ranges:
         if end == prefix or not end.startswith(prefix):
             raise _invalid("source_end is not within source_prefix")
         claim_end = claim_prefix + end[len(prefix) :]
+    if request.timed and not (end.startswith(prefix) and end.endswith(b"/")):
+        raise _invalid('with timed, source_end must be within source_prefix, and end with "/"')
     if not request.lease:
         raise _invalid("it has no lease")
     if not has_only_reads(request):
         raise _invalid("failure has an operation that is not a range")
-    return Ranges(prefix, end, claim_prefix, claim_end, tuple(map(_signal_range, signals)))
+    due_end = prefix_end(end) if request.timed else end
+    return Ranges(prefix, end, claim_prefix, claim_end, due_end, tuple(map(_signal_range, signals)))
 
 
 def _signal_range(signal: Signal) -> Range:

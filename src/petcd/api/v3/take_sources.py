@@ -16,10 +16,15 @@ Invariants, while `Sources.is_current`:
 Moving the cursor back preserves both invariants. That is the response to everything that is too
 much to follow: a full window, a large revision, a snapshot. Only the current revision is read, so
 compaction has no effect.
+
+A source remembers nothing about its delayed keys, because they sort by due time: it looks at the
+first one before each offer. While that key is due, the first call in the queue is told to move it.
 """
 
+import re
 from bisect import insort
 from collections import OrderedDict
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from sortedcontainers import SortedDict
@@ -30,6 +35,7 @@ from petcd.base import steps
 from petcd.base.scheduler import CLIENT
 from petcd.core.mvcc.revision import PUT, Change, LargeRevision
 from petcd.core.mvcc.watch.ranges import RangeIndex
+from petcd.wire.kv import KeyValue
 
 Range = tuple[bytes, bytes]
 """[start, end). An empty end means no upper bound."""
@@ -48,20 +54,29 @@ IDLE_S: Final = 60.0
 IDLE_MAX: Final = 1024
 # The most updates of sources for one batch of changes. Beyond that, all sources start over.
 UPDATES_MAX = 4_096
+# The most delayed keys in one move. It takes a further key only within these bytes.
+MOVED_KEYS: Final = 32
+MOVED_BYTES: Final = 256 * 1024
+# While calls wait for a delayed key, the wall clock is read this often, because it can be set.
+CLOCK_CHECK_S: Final = 0.1
+# The offer that tells a call to move the keys that are due. No source key is empty.
+MOVE: Final = b""
+_DELAYED: Final = re.compile(rb"([0-9]{13})/(.+)", re.DOTALL)
 
 
 class Ranges(NamedTuple):
-    """What the calls of one source have in common."""
+    """What the calls of one source have in common. Delayed keys are in [end, due_end)."""
 
     prefix: bytes
     end: bytes
     claim_prefix: bytes
     claim_end: bytes
+    due_end: bytes
     signals: tuple[Range, ...]
 
     def all(self) -> set[Range]:
         """Return the ranges whose changes the source sees."""
-        return {(self.prefix, self.end), (self.claim_prefix, self.claim_end), *self.signals}
+        return {(self.prefix, self.due_end), (self.claim_prefix, self.claim_end), *self.signals}
 
     def overlap(self, first_key: bytes, last_key: bytes) -> bool:
         """Return whether any of the ranges has a key from `first_key` to `last_key`."""
@@ -72,17 +87,27 @@ class Ranges(NamedTuple):
         return self.claim_prefix + key[len(self.prefix) :]
 
 
+class _Delayed(NamedTuple):
+    key: bytes
+    due_ms: int
+    source_key: bytes
+
+
 class Waiter:
     """One call's place in the queue of a source.
 
     Attributes:
-        turn: Gets the key that the call must claim and then release, or None if no key is free.
+        turn: Gets the key that the call must claim and then release, MOVE, or None if no key is
+            free.
+        has_moved: Whether the call has moved delayed keys. It then prefers any free key to another
+            move, so that its time does not depend on the number of keys that are due.
     """
 
     def __init__(self, number: int, signal_revision: int) -> None:
         self.number = number
         self.signal_revision = signal_revision
         self.turn: Promise[bytes | None] = Promise()
+        self.has_moved = False
 
 
 class Source:
@@ -101,6 +126,9 @@ class Source:
         self._store = host.member.store
         self.signal_revision = self._store.revision if ranges.signals else 0
         self._is_signal_known = False  # whether a call is reporting the signals to its client
+        self._is_moving = False
+        self._moved_keys = max(min(MOVED_KEYS, host.max_txn_ops // 2), 1)
+        self._moved_bytes = min(MOVED_BYTES, host.max_request_bytes // 2)
         self._cursor = ranges.prefix
         self._window: list[bytes] = []
         self._window_bytes = 0
@@ -112,13 +140,15 @@ class Source:
 
     def changed(self, key: bytes, put_revision: int) -> None:
         """Take note of a change in one of the ranges. `put_revision` is 0 unless it was a put."""
-        prefix, end, claim_prefix, claim_end, signals = self.ranges
+        prefix, end, claim_prefix, claim_end, due_end, signals = self.ranges
         for start, stop in signals:
             if put_revision and start <= key and (not stop or key < stop):
                 self._signal(put_revision)
         if claim_prefix <= key < claim_end:
             key = prefix + key[len(claim_prefix) :]
         elif not prefix <= key < end:
+            if put_revision and end <= key < due_end:
+                self._wake()
             return
         if key in self._offered:
             self._offered.remove(key)
@@ -160,6 +190,45 @@ class Source:
             if key < self._cursor and self._is_free(key):
                 self._remember(key)
 
+    # -- delayed keys -----------------------------------------------------------------------------
+
+    def _delayed(self, limit: int) -> list[_Delayed]:
+        """Return the delayed keys among the first `limit` keys of their range."""
+        ranges = self.ranges
+        delayed: list[_Delayed] = []
+        for key in self._store.keys_from(ranges.end, ranges.due_end, limit):
+            found = _DELAYED.fullmatch(key, len(ranges.end))
+            if found and ranges.prefix + found[2] < ranges.end and not self._store.hides(key):
+                delayed.append(_Delayed(key, int(found[1]), ranges.prefix + found[2]))
+        return delayed
+
+    def _due_ms(self) -> int | None:
+        """Return when the first delayed key is due."""
+        ranges = self.ranges
+        if ranges.end == ranges.due_end or not self._store.keys_from(ranges.end, ranges.due_end, 1):
+            return None
+        delayed = self._delayed(1) or self._delayed(MOVED_KEYS)
+        return delayed[0].due_ms if delayed else None
+
+    def due_pairs(self) -> list[tuple[KeyValue, bytes]]:
+        """Return the first pairs that are due, each with its key in the source range."""
+        moves: list[tuple[KeyValue, bytes]] = []
+        now_ms, size_bytes = self._sources.now_ms(), 0
+        for delayed in self._delayed(MOVED_KEYS)[: self._moved_keys]:
+            row = self._store.get(delayed.key) if delayed.due_ms <= now_ms else None
+            if row is None or any(key == delayed.source_key for _, key in moves):
+                break
+            size_bytes += len(row) + 2 * len(delayed.key)
+            if moves and size_bytes > self._moved_bytes:
+                break
+            moves.append((KeyValue.decode(row), delayed.source_key))
+        return moves
+
+    def moved(self, waiter: Waiter) -> None:
+        """End the move that `waiter` was offered, whatever its outcome."""
+        self._is_moving, waiter.has_moved = False, True
+        self._wake()
+
     # -- calls ------------------------------------------------------------------------------------
 
     def enqueue(self, waiter: Waiter) -> None:
@@ -197,9 +266,17 @@ class Source:
 
     def serve(self) -> int:
         """Do the next piece of work. Return its cost in keys, or 0 if there is nothing to do."""
-        if not self._queue:
+        if not self._queue or self._is_moving:
             return 0
-        if self._window:
+        first, due_ms = self._queue.peekitem(0)[1], self._due_ms()
+        may_have_key = bool(self._window) or self._cursor < self.ranges.end
+        is_due = due_ms is not None and due_ms <= self._sources.now_ms()
+        if due_ms is not None and not is_due:
+            self._sources.wake_at(self, due_ms)
+        if is_due and not (first.has_moved and may_have_key):
+            self._is_moving = True
+            self.dequeue(first, MOVE)
+        elif self._window:
             self._offer(self._window.pop(0))
         elif self._cursor < self.ranges.end:
             self._search()
@@ -233,7 +310,7 @@ class Sources:
         claiming: The twins that calls are about to put. Sources with overlapping ranges share them.
     """
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, wall_ns: Callable[[], int]) -> None:
         self.claiming: set[bytes] = set()
         self._host = host
         self._store = host.member.store
@@ -243,6 +320,9 @@ class Sources:
         self._idle: OrderedDict[Source, float] = OrderedDict()  # with the time of expiry
         self._is_expiring = False
         self._due: OrderedDict[Source, None] = OrderedDict()
+        self._wall_ns = wall_ns
+        self._alarms: dict[Source, int] = {}  # with the due time of the first delayed key
+        self._alarm_changed: Promise[None] | None = None  # set while `_follow_clock` runs
         self._job = host.scheduler.job("Take", self._serve, CLIENT)
 
     def __len__(self) -> int:
@@ -252,6 +332,34 @@ class Sources:
     def is_current(self) -> bool:
         """Whether the sources have seen all changes of the store."""
         return self._revision >= self._store.revision
+
+    def now_ms(self) -> int:
+        """Return the time that decides whether a delayed key is due."""
+        return self._wall_ns() // 1_000_000
+
+    def wake_at(self, source: Source, due_ms: int) -> None:
+        """Serve a source's queue at the time `due_ms`, unless it has no calls by then."""
+        if self._alarms.get(source) == due_ms:
+            return
+        self._alarms[source] = due_ms
+        if self._alarm_changed is None:
+            self._host.tasks.start(self._follow_clock())
+        elif due_ms < self.now_ms() + CLOCK_CHECK_S * 1000:
+            self._alarm_changed.resolve()
+
+    async def _follow_clock(self) -> None:
+        while self._alarms:
+            now_ms, wait_s = self.now_ms(), CLOCK_CHECK_S
+            for source, due_ms in list(self._alarms.items()):
+                if due_ms <= now_ms or not source.calls:
+                    del self._alarms[source]
+                    self.schedule(source)
+                else:
+                    wait_s = min(wait_s, (due_ms - now_ms) / 1000)
+            changed: Promise[None] = Promise()
+            self._alarm_changed = changed
+            await self._host.tasks.wait(changed, wait_s)
+        self._alarm_changed = None
 
     def open(self, ranges: Ranges, holder: object) -> Source:
         """Return the source for a call on the connection `holder`. Raises Overloaded."""

@@ -35,7 +35,6 @@ from petcd.client.requests import kv
 from petcd.client.requests.call import Call
 from petcd.client.requests.view import View
 from petcd.client.results import DeleteResult, Event, KeyValue
-from petcd.client.simulated_time import advanced_s
 from petcd.client.transactions import Get
 
 BACKOFF_GROWTH = 4
@@ -53,7 +52,7 @@ class Shared:
         self.highest_token = 0
         """The highest fencing token of a lock or a leadership that the client has held."""
         self.take_unimplemented_until = -inf
-        """Until when queues assume that the member lacks the Take RPC."""
+        """Until when queues assume that the member lacks the service `petcd.Claims`."""
 
 
 _SHARED: WeakKeyDictionary[Channel, Shared] = WeakKeyDictionary()
@@ -119,10 +118,6 @@ class RecipeContext[V]:
     def deadline(self, timeout: Duration | None) -> float:
         """Return the deadline `timeout` seconds from now. `None` means the client's timeout."""
         return self.until(self._calls.timeout_s if timeout is None else timeout)
-
-    def wall_time(self) -> float:
-        """Return the time on the clock of due times, in seconds since 1970."""
-        return self.io.wall_time() + advanced_s(self._calls.channel.endpoints)
 
     def with_codec(self, pair: KeyValue[Any]) -> KeyValue[V]:
         """Return a copy of `pair` that decodes its value with the recipe's codec."""

@@ -1,23 +1,22 @@
 """A distributed job queue with priorities, at-least-once delivery and a dead-letter queue.
 
-    NAME/jobs/PRIORITY/REVISION-ID   the job, encoded by the queue's codec
+    NAME/jobs/PRIORITY/...           the job, encoded by the queue's codec; see `job_keys`
     NAME/jobs/later/DUE/...          a delayed job
     NAME/claims/...                  a worker's claim on a job, attached to the worker's lease
     NAME/dead/...                    a job that exceeded its delivery attempts
-    NAME/writers/last-errors/...     the last error of a job, attached to the job's lease
+    NAME/writers/last-errors/...     the last error of a job
     NAME/waiters/<lease in hex>      an idle worker, on etcd and older members
 
 Workers claim jobs in order of priority and then age, and only one worker at a time holds the claim
 on a job. If that worker dies or is partitioned for `ttl` seconds, its claim expires and the job is
-redelivered. Once `Job.done` has returned True, the job is never delivered again. The module
-`job_keys` describes how deliveries are counted. A claim key without a lease, which a copy of the
-keys can leave behind, belongs to no worker and is overwritten. `claiming` chooses the job, and
-`delays` moves the jobs that are due. `contributing/queues.md` explains the design.
+redelivered. Once `Job.done` has returned True, the job is never delivered again. A claim key
+without a lease, which a copy of the keys can leave behind, belongs to no worker and is overwritten.
 
-A job's age is determined by the store's revision at the time of the push, not by a clock: if one
-push returns before another starts, the first job is ordered before the second job of equal
-priority. The `max_age` and `max_jobs` limits keep a queue without workers from filling the store.
-`tally` counts the jobs that expire.
+The order is determined by the store's revision at the time of the push, not by a clock: if one push
+returns before another starts, the first job is ordered before the second job of equal priority.
+
+`pushing` adds a job, `claiming` chooses one, and `claims` ends its delivery. `inventory` inspects
+the jobs. `contributing/queues.md` explains the design.
 
 `petcd.client.blocking.recipes.queue` is generated from this file.
 """
@@ -26,28 +25,30 @@ from collections.abc import AsyncIterator, Collection
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from math import inf
+from math import ceil, inf
 from types import TracebackType
-from typing import Any, NamedTuple, Self
+from typing import Any, Self
 
 from petcd.client import errors as e
 from petcd.client.aio.items import guard_block, guarded_exit
-from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.lifecycle import Stateful
 from petcd.client.aio.recipes import job_keys
-from petcd.client.aio.recipes.batching import BATCH_CALLS
-from petcd.client.aio.recipes.claiming import Claimed, Claimer, Pull
+from petcd.client.aio.recipes.claiming import Claimer, NoJob, Pull
+from petcd.client.aio.recipes.claims import Claims, Sent
 from petcd.client.aio.recipes.context import RecipeContext, check_limits, check_name, whole_number
-from petcd.client.aio.recipes.delays import HORIZON_S, Delays
+from petcd.client.aio.recipes.delays import Delays
 from petcd.client.aio.recipes.idle_worker import IdleWorker
 from petcd.client.aio.recipes.inventory import Inventory
-from petcd.client.aio.recipes.job import Claims, Sent
 from petcd.client.aio.recipes.job import Job as Job
+from petcd.client.aio.recipes.job import RetryPolicy, encode_error
 from petcd.client.aio.recipes.job_keys import PRIORITY, PRIORITY_MAX
-from petcd.client.aio.recipes.key_count import KeyCount
+from petcd.client.aio.recipes.lookup import check_id
+from petcd.client.aio.recipes.outcomes import Delivery, Outcomes, Retry
+from petcd.client.aio.recipes.pushing import NewJob, Pusher
 from petcd.client.aio.recipes.search import Search
 from petcd.client.aio.recipes.tally import Tally
 from petcd.client.aio.recipes.waiting import Wait, WaitOver, Waits
+from petcd.client.aio.recipes.week_leases import WeekLeases
 from petcd.client.aio.recipes.writer import WriterPool
 from petcd.client.aio.watches import Watch
 from petcd.client.codecs import to_text
@@ -55,27 +56,15 @@ from petcd.client.durations import Duration, to_seconds
 from petcd.client.job_reports import JobCounts, JobInfo
 from petcd.client.requests import kv
 from petcd.client.results import Event, KeyValue, Page
-from petcd.client.transactions import Delete, Get, Put, Txn
+from petcd.client.transactions import Get
 lazy from petcd.client.aio.lifecycle import Status
 
 WAIT_MAX_S = 3.0
-"""The longest wait on the member. A stalled worker can delay a due job by this time."""
-
-
-class _Push(NamedTuple):
-    priority: int
-    data: bytes
-    due: float
-    """When the job is due, or 0 if it has no delay."""
-
-
-class _Idle(NamedTuple):
-    """Up to `revision`, a worker has nothing to add to the queue before the time `due`."""
-
-    revision: int = 0
-    due: float = inf
-    has_due_job: bool = False
-    """Whether a due job could not be moved, so that a claim that yields to it would never wait."""
+"""The longest wait on the member, and so the longest time for which a stalled worker gets jobs."""
+NO_RESULT = (
+    "attempt {attempts} ended without a result: the worker crashed, lost contact or stalled for "
+    "longer than its ttl, or gave the job back without an error"
+)
 
 
 class Queue[V](Stateful):
@@ -102,33 +91,25 @@ class Queue[V](Stateful):
         check_limits(attempts=attempts, max_jobs=max_jobs, max_age=max_age)
         self._context = context
         self._name = name
-        self._attempts_max = attempts
-        self._jobs_max = max_jobs
+        self._policy = RetryPolicy(attempts, retry_delay)
         self._age_s = max_age
         self._keys = keys = job_keys.QueueKeys(name)
         self._jobs, self._claims, self._dead = keys.jobs, keys.claims, keys.dead
-        self._signals = [keys.later]
+        self._signals: list[str] = []
         """The prefixes whose new keys end a wait on the member."""
         # A waiting pull occupies its writer, so a bounded pool could block the acknowledgments.
-        self.writer = WriterPool(context, name, ttl, size=None)
-        self._tally = Tally(context, keys, max_age)
-        self._delays, search = Delays(context, keys), Search(context, keys)
-        self._held = Claims(
-            context,
-            name,
-            writers=self.writer,
-            delays=self._delays,
-            on_requeue=search.forget,
-            attempts=attempts,
-            retry_delay=retry_delay,
-        )
-        self._claimer = Claimer(context, self._held, search, self._delays)
+        self.writer = writers = WriterPool(context, name, ttl, size=None)
+        weeks = WeekLeases(context, keys, max_age)
+        delays, search = Delays(context, keys), Search(context, keys)
+        self._tally = tally = Tally(context, keys, weeks, max_age)
+        self._pusher = Pusher(context, keys, writers, tally, max_jobs=max_jobs, max_age=max_age)
+        self._outcomes = Outcomes(context, keys, writers, delays, weeks)
+        self._held = Claims(context, self._outcomes, writers, on_requeue=search.forget)
+        self._claimer = Claimer(context, self._held, search, delays)
         self._inventory = Inventory(context, keys)
-        self._idle = _Idle()
+        self._idle = NoJob()
         self._error: e.ClientError | None = None
         """Why the last search failed. A pull that times out does not raise this error."""
-        self._count = KeyCount(context, self._jobs, BATCH_CALLS)
-        self._batcher = context.batcher(name, "push", max_jobs, max_age)
         self._pulls = Waits(context)
         self._is_closed = self._is_stopped = self._is_crowded = False
         self._has_run = self._has_pushed = False
@@ -148,67 +129,47 @@ class Queue[V](Stateful):
         self,
         value: V | str | bytes,
         *,
+        id: str | None = None,
         priority: int = PRIORITY,
         delay: Duration = 0,
         timeout: Duration | None = None,
-    ) -> None:
+    ) -> str:
         """Add a job to the queue. Internal retries never create a duplicate.
 
         Concurrent calls through one client are combined into one transaction.
 
         Args:
             value: The job's payload, which the queue's codec encodes.
+            id: Your own ID for the job, of up to 128 bytes. While a job with this ID is waiting,
+                delayed, running or dead, the call adds nothing. `None` generates an ID.
             priority: From 0 to 999. Jobs with lower numbers are delivered first.
-            delay: The seconds before the job is delivered, by the clocks of the clients.
+            delay: The seconds before the job is delivered, by the cluster's clock. On etcd, the
+                clients' clocks decide.
             timeout: Time limit in seconds. `None` uses the client's timeout.
 
+        Returns:
+            The job's ID, for `get`, `cancel` and `revive`.
+
         Raises:
-            ResourceExhausted: The queue already holds `max_jobs` jobs.
-            InvalidArgument: `priority` is not a whole number in its range, or `delay` is negative
-                or not below `max_age`.
+            ResourceExhausted: The queue already holds `max_jobs` jobs, including its dead jobs.
+            InvalidArgument: `id` is empty or too long, `priority` is not a whole number in its
+                range, or `delay` is negative or not below `max_age`.
             OutcomeUnknown: The write could not be confirmed in time. It may have been applied.
         """
         if not 0 <= priority <= PRIORITY_MAX:
             raise e.invalid(f"priority={priority}: must be from 0 (first) to {PRIORITY_MAX} (last)")
         priority = whole_number("priority", priority)
         if not 0 <= (delay := to_seconds(delay)) < self._age_s:
-            limit = f"max_age={self._age_s:g}, after which the job expires"
-            raise e.invalid(f"delay={delay:g}: must be 0 or more seconds, and less than {limit}")
-        context, until = self._context, self._context.deadline(timeout)
-        data = context.view.codec.encode(value)
-        job = _Push(priority, data, context.wall_time() + delay if delay else 0)
-        await self._batcher.run(self._push_all, job, until, len(data))
+            limit = f"less than max_age={self._age_s:g}" if self._age_s < inf else "finite"
+            raise e.invalid(f"delay={delay:g}: must be 0 or more seconds, and {limit}")
+        if id is not None:
+            check_id(id)
+        until, data = self._context.deadline(timeout), self._context.view.codec.encode(value)
+        # A reading of the clock is rounded down, so a delay gets one more millisecond.
+        job = NewJob(data, priority, ceil(delay * 1000) + 1 if delay else 0, id or "")
+        pushed = await self._pusher.push(job, until)
         self._has_pushed = True
-
-    async def _push_all(self, jobs: list[_Push], until: float) -> list[e.ClientError | None]:
-        """Push as many of `jobs` as fit, in one write. Return an error for each of the others."""
-        if self._tally.is_due():
-            before = await self._count.exact(until)
-            await self._tally.check_counted(before, until)
-        else:
-            before = await self._count.read(self._jobs_max - len(jobs), until)
-        fitting = jobs[: int(min(max(self._jobs_max - before.keys, 0), len(jobs)))]
-        if fitting:
-
-            def pushing(age: int, lease: AsyncLease) -> Txn:
-                name = f"{before.revision:016x}-{writer.new_name(lease)}"
-                names = [name, *(f"{name}.{index:02}" for index in range(1, len(fitting)))]
-                puts = self._keys.counting(age, len(fitting))
-                for name, job in zip(names, fitting, strict=True):
-                    key = f"{self._jobs}{job.priority:03}/{name}"
-                    key = self._keys.delayed(key, job.due) if job.due else key
-                    puts.append(Put(key, job.data, lease=age))
-                return Txn([], [*puts, writer.headroom()])
-
-            with self.writer.borrow() as writer:
-                written = await writer.write_expiring(pushing, self._age_s, until)
-            assert written is not None
-            self._count.added(before, len(fitting), written.revision)
-        full, call = f"the queue is full (max_jobs={self._jobs_max})", f"push to {self._name!r}"
-        return [
-            None if index < len(fitting) else e.ResourceExhausted(full).during(call)
-            for index in range(len(jobs))
-        ]
+        return pushed
 
     # -- inspecting and purging --------------------------------------------------------------------
 
@@ -224,8 +185,7 @@ class Queue[V](Stateful):
     async def counts(self) -> JobCounts:
         """Count the waiting, delayed, running, dead and expired jobs at one revision.
 
-        Unlike `size`, this reads one key for each running job, and a few keys for each client
-        whose jobs are in the queue.
+        Unlike `size`, this reads one key for each running job.
         """
         while True:
             with suppress(e.Compacted):
@@ -235,8 +195,45 @@ class Queue[V](Stateful):
         jobs, lost = await self._inventory.counts(revision), await self._tally.losses(revision)
         return replace(jobs, expired=lost.expired, unaccounted=lost.unaccounted)
 
+    async def oldest_age(self) -> float | None:
+        """Return the seconds since the oldest waiting or running job was pushed.
+
+        Returns:
+            The age, or `None` if there is no such job or its time is unknown. A consumer group and
+            releases before 0.8.0 record no time.
+        """
+        return await self._inventory.oldest_age()
+
+    async def get(self, id: str) -> JobInfo[V] | None:
+        """Look up one job, without claiming it.
+
+        For a job in a retry's delay, and for a generated ID whose job no longer exists, the call
+        reads the keys of all delayed jobs.
+
+        Args:
+            id: The ID that `push` returned.
+
+        Returns:
+            The job, or `None` if it was finished, cancelled or purged, or never existed.
+        """
+        check_id(id)
+        return await self._inventory.get(id)
+
+    async def cancel(self, id: str) -> bool:
+        """Delete one job that is waiting, delayed or dead.
+
+        Args:
+            id: The ID that `push` returned.
+
+        Returns:
+            `True` if the job was deleted. `False` if it is running, or does not exist.
+        """
+        check_id(id)
+        with self.writer.borrow() as writer:
+            return await self._inventory.cancel(writer, id)
+
     async def jobs(self) -> AsyncIterator[JobInfo[V]]:
-        """List the jobs with their states and last errors, without claiming them.
+        """List the jobs with their IDs, states, attempts and last errors, without claiming them.
 
         Returns:
             An iterator over the jobs in delivery order, then the delayed jobs by due time, and then
@@ -269,7 +266,8 @@ class Queue[V](Stateful):
         purged = await self._purge(states)
         until = self._context.deadline(None)
         with suppress(e.ClientError):  # This deletes the last keys of an empty queue.
-            await self._tally.check_counted(await self._count.exact(until), until, restart=True)
+            jobs = await self._pusher.count.exact(until)
+            await self._tally.check_counted(jobs, until, restart=True)
         return purged
 
     async def _purge(self, states: list[str]) -> int:
@@ -319,7 +317,7 @@ class Queue[V](Stateful):
                 job = None
                 self._held.undo(sent)
             elif job is not None:
-                self._held.delivered.setdefault(job._lease, set()).add(job.token)
+                self._held.hold(job._delivery)
             self._pulls.remove(wait)
             return job
         except BaseException:  # The caller will not get the job.
@@ -344,10 +342,10 @@ class Queue[V](Stateful):
                 await idle.leave()
                 wait.check()
                 continue
-            due_at = context.until(found.due - context.wall_time())
+            due_at = context.until(found.due_s)
             await idle.wait_for(self._watches(found.revision + 1), self._may_be_work, due_at)
 
-    async def _attempt(self, sent: Sent, wait: Wait, until: float) -> Job[V] | _Idle:
+    async def _attempt(self, sent: Sent, wait: Wait, until: float) -> Job[V] | NoJob:
         """Claim a job. If there is none, return what the worker has to wait for."""
         try:
             self._held.revoke_lost()
@@ -359,56 +357,47 @@ class Queue[V](Stateful):
             self._held.undo(sent)
             if isinstance(error, e.ClientError):
                 # The next attempt does not wait, so that a recovery shows in the state at once.
-                self._error, self._idle = error, _Idle()
+                self._error, self._idle = error, NoJob()
             raise
         self._error = None
         return found
 
-    async def _claim_any(self, sent: Sent, wait: Wait, until: float) -> Job[V] | _Idle:
-        context, idle = self._context, self._idle
-        may_wait, yields_to_due, first_key = idle.revision > 0, not idle.has_due_job, None
-        if idle.has_due_job:
-            self._idle = idle = idle._replace(has_due_job=False)
+    async def _claim_any(self, sent: Sent, wait: Wait, until: float) -> Job[V] | NoJob:
+        after = self._idle.revision
+        wait_s = max(min(WAIT_MAX_S, wait.until - self._context.io.now()), 0) if after else 0
         while True:
-            if idle.due <= context.wall_time():
-                self._idle = idle = idle._replace(due=await self._delays.release(until))
-                yields_to_due = False
-            now, began = context.wall_time(), context.io.now()
-            wait_s = min(WAIT_MAX_S, idle.due - now, wait.until - began) if may_wait else 0
-            horizon = now + HORIZON_S
-            pull = Pull(wait, sent, until, horizon, yields_to_due, max(wait_s, 0), idle.revision)
-            found = await self._claimer.claim(pull, self._signals)
+            found = await self._claimer.claim(Pull(wait, sent, until, wait_s, after), self._signals)
             if wait_s > 0:  # The member's wait does not count against the client's timeout.
-                may_wait, until = False, wait.attempt_deadline()
-            if isinstance(found, Claimed):
+                wait_s, until = 0, wait.attempt_deadline()
+            if isinstance(found, Delivery):
                 job = await self._job(found, until)
-                if job.attempts <= self._attempts_max:
+                if job.attempts <= self._policy.attempts:
                     return job
-                await self._held.dead_letter(job, until)
+                await self._dead_letter(job, until)
                 sent.clear()
-                continue
-            # If the first delayed job has outlasted `release`, an older worker has claimed it.
-            if not found.delayed or found.delayed[0].key != first_key:
-                first_key = found.delayed[0].key if found.delayed else None
-                idle = _Idle(found.revision, self._keys.due(first_key) if first_key else horizon)
-            may_wait = False
-            if found.is_rejected:
-                yields_to_due = False
-            elif idle.due > context.wall_time() and not await self._refill(found.revision, until):
-                has_due_job = first_key is not None and self._keys.due(first_key) <= now
-                self._idle = idle = _Idle(found.revision, idle.due, has_due_job)
-                return idle
+            elif not await self._refill(found.revision, until):
+                self._idle = found
+                return found
+
+    async def _dead_letter(self, job: Job[V], until: float) -> None:
+        """Move a job that had used up its attempts before this claim."""
+        reason = NO_RESULT.format(attempts=job.attempts - 1)
+        if job.last_error is not None:
+            reason += f"; an earlier error was: {job.last_error}"
+        final = Retry(reason=encode_error(reason), is_counted=False, is_final=True, must_move=True)
+        await self._outcomes.give_back(job._delivery, final, until)
 
     async def _refill(self, searched: int, until: float) -> bool:
         """Add jobs, because none was free at the revision `searched`. Return whether any may be."""
         return False
 
-    async def _job(self, claimed: Claimed, until: float) -> Job[V]:
-        context, pair, text = self._context, claimed.pair, None
+    async def _job(self, delivery: Delivery, until: float) -> Job[V]:
+        context, pair, text = self._context, delivery.pair, None
         if job_keys.deliveries(pair) > 1 or "~" in self._keys.place(pair.key):
             error = await context.send(kv.get(context.raw, self._keys.error(pair.key)), until)
             text = None if error is None else to_text(error.raw_value)
-        return Job(self, context.with_codec(pair), claimed.lease, claimed.token, last_error=text)
+        delivery.has_error = text is not None
+        return Job(self._held, delivery, context.with_codec(pair), self._policy, text)
 
     def _watches(self, revision: int) -> list[Watch[Event[V]]]:
         """Return the watches for new jobs and released claims."""
@@ -420,22 +409,6 @@ class Queue[V](Stateful):
             return event.kind == "put" and event.kv.version == 1
         return event.kind == "delete" and event.key.startswith(self._claims)
 
-    def claim_of(self, key: str) -> str:
-        """Return the claim key for a job key. For internal use."""
-        return self._held.claim_of(key)
-
-    async def finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
-        """Delete a job's claim and run the operations in `then`, atomically. For internal use."""
-        return await self._held.finish(job, then)
-
-    async def give_back(self, job: Job[V]) -> bool:
-        """Requeue a job by deleting its claim. For internal use."""
-        return await self._held.give_back(job)
-
-    async def drop_claim(self, job: Job[V]) -> None:
-        """Requeue a job whose `with` block was interrupted. For internal use."""
-        await self._held.drop_claim(job)
-
     # -- dead letters ------------------------------------------------------------------------------
 
     async def dead(self) -> list[KeyValue[V]]:
@@ -443,13 +416,21 @@ class Queue[V](Stateful):
         page = await self._page(Get(prefix=self._dead))
         return [self._context.with_codec(pair) for pair in page]
 
-    async def revive(self) -> int:
-        """Move all dead-lettered jobs back to the queue, and reset their attempts and errors.
+    async def revive(self, id: str | None = None) -> int:
+        """Move dead-lettered jobs back to the queue, and reset their attempts and errors.
+
+        Args:
+            id: The ID of one job. `None` revives all dead jobs.
 
         Returns:
             The number of jobs that were moved.
         """
-        dead = await self._page(Get(prefix=self._dead))
+        if id is None:
+            dead = list(await self._page(Get(prefix=self._dead)))
+        else:
+            check_id(id)
+            job = await self._inventory.read(id)
+            dead = [job] if job and job.key.startswith(self._dead) else []
         with self.writer.borrow() as writer:
             return await self._inventory.revive(writer, dead)
 
@@ -488,7 +469,7 @@ class Queue[V](Stateful):
         until = self._context.deadline(timeout)
         await self._pulls.end()
         await self._held.close(until)
-        start, self._held.first_tally = self._held.first_tally, job_keys.END
+        start, self._outcomes.first_tally = self._outcomes.first_tally, job_keys.END
         if start != job_keys.END and not self._context.is_late(until):
             with suppress(e.ClientError):  # This deletes the last keys of a drained queue.
                 await self._tally.check(until, start)

@@ -1,4 +1,4 @@
-"""Finds a free job on etcd and on members before 0.7.0, which cannot choose one.
+"""Finds a free job on etcd and on members before 0.8.0.
 
 One request reads all claims and the first jobs. The worker tries the free jobs in order, and
 searches again when a claim fails. If it loses even the first job of a new list, other workers are
@@ -37,8 +37,8 @@ class Candidate(NamedTuple):
     """Whether a failed claim shows competition, and not only that the list is old."""
 
 
-class NoJob(NamedTuple):
-    """A worker got no job at `revision`."""
+class NotFree(NamedTuple):
+    """A search found no job to try at `revision`."""
 
     revision: int
     delayed: Page[bytes]
@@ -68,7 +68,7 @@ class Search:
         self._has_conflict |= candidate.shows_race
         self.forget()
 
-    async def next(self, delayed: Get, until: float, *, stop_before: str) -> Candidate | NoJob:
+    async def next(self, delayed: Get, until: float, *, stop_before: str) -> Candidate | NotFree:
         """Return the job to try next.
 
         A search also reads `delayed`, and is rejected if that finds a key before `stop_before`.
@@ -88,7 +88,7 @@ class Search:
             when.append(Key(start=keys.jobs, end=end).create_revision < revision + 1)
         return Candidate(job.key, when, shows_race)
 
-    async def _search(self, delayed: Get, stop_before: str, until: float) -> NoJob | None:
+    async def _search(self, delayed: Get, stop_before: str, until: float) -> NotFree | None:
         """List the first free jobs. Return None unless the pull has to do something else."""
         context, keys = self._context, self._keys
         reads = [
@@ -99,14 +99,14 @@ class Search:
         read = await context.send(txn.transaction(context.raw, Txn([], reads)), until)
         jobs, claims, first = read.responses
         if first and first[0].key < stop_before:
-            return NoJob(read.revision, first, is_rejected=True)
+            return NotFree(read.revision, first, is_rejected=True)
         held = {claim.key for claim in claims if claim.lease}
         free = [job for job in jobs if keys.claim(job.key) not in held]
-        running = sum(1 for claim in claims if claim.raw_value)
+        running = len(held)
         shuffled = min(JOBS_PER_WORKER * (running + 1), SHUFFLED_JOBS_MAX)
         self._limit = len(held) + max(shuffled if self._has_conflict else 0, LISTED_JOBS)
         if not free:
-            return None if jobs.more else NoJob(read.revision, first)
+            return None if jobs.more else NotFree(read.revision, first)
         if self._has_conflict:
             urgent = _priority_prefix(free[0])
             free = [job for job in free[:shuffled] if job.key.startswith(urgent)]

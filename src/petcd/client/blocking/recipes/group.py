@@ -17,7 +17,7 @@ from petcd.client import errors as e
 from petcd.client.blocking.recipes.copier import Copier
 from petcd.client.blocking.recipes.group_progress import GroupProgress, Progress
 from petcd.client.blocking.recipes.inventory import PAGE_KEYS
-from petcd.client.blocking.recipes.job_keys import PRIORITY
+from petcd.client.blocking.recipes.job_keys import PRIORITY, job_id
 from petcd.client.blocking.recipes.message_log import MessageLog
 from petcd.client.blocking.recipes.message_reader import MessageReader
 from petcd.client.blocking.recipes.queue import Job, Queue
@@ -95,7 +95,8 @@ class Group[V](Queue[V]):
         reader = MessageReader(self._log)
         while page := (reader.read(position, None, PAGE_KEYS, None)).page:
             for pair in page:
-                yield JobInfo(self._context.with_codec(pair), "waiting", PRIORITY)
+                id = job_id(f"{PRIORITY:03}/{pair.create_revision:016x}")
+                yield JobInfo(self._context.with_codec(pair), "waiting", PRIORITY, id=id)
             if not page.more:
                 return
             position = page[-1].create_revision

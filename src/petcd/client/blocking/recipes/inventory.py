@@ -3,33 +3,35 @@
 """Counts, lists, revives and deletes the jobs of a queue by state.
 
 A job is running if its claim has a value. It is delayed if its due time is in the future, or if its
-claim is empty, which is how releases before 0.7.0 delay a job. Other jobs are waiting. A claim
+claim is empty, which is how releases before 0.7.0 stored a delay. Other jobs are waiting. A claim
 without a lease or without a job is ignored. The web console applies the same rules in
 `recipe_keys.js`.
 """
 
 from collections import Counter
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
 
 from petcd.client import errors as e
 from petcd.client.blocking.recipes import job_keys
+from petcd.client.blocking.recipes.cluster_clock import read_clock
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.job_keys import QueueKeys
-from petcd.client.blocking.recipes.writer import TOO_MANY_OPERATIONS, Writer
+from petcd.client.blocking.recipes.lookup import READ_JOBS_MAX, Lookup, pages
+from petcd.client.blocking.recipes.writer import Writer
 from petcd.client.codecs import to_bytes, to_text
-from petcd.client.job_reports import JobCounts, JobInfo, JobState
+from petcd.client.identity import parse_identity
+from petcd.client.job_reports import JobCounts, JobInfo, JobState, JobWorker
 from petcd.client.requests import kv, txn
 from petcd.client.results import KeyValue, Page
-from petcd.client.transactions import Delete, Get, Key, Put, Txn
+from petcd.client.transactions import Delete, Get, Key, Txn
 
 PAGE_KEYS, PURGE_JOBS = 100, 30
 """The jobs per read and per deletion. By default, a transaction may have 128 operations."""
-READ_JOBS_MAX = 512
-"""The most jobs in one read. etcd 3.6 loads their values into memory despite `keys_only`."""
 PURGE_LISTED_JOBS = 3000
 """A purge lists this many jobs, and deletes the last ones first. At the front, it would keep
 finding jobs that workers have just taken."""
+NO_REASON = "no error was stored: the store had no room, or the worker was older than 0.8.0"
 
 
 class Inventory[V]:
@@ -38,11 +40,12 @@ class Inventory[V]:
     def __init__(self, context: RecipeContext[V], keys: QueueKeys) -> None:
         self._context = context
         self._keys = keys
+        self._lookup = Lookup(context, keys)
 
     def counts(self, revision: int) -> JobCounts:
         """Count the jobs at `revision`. Raises Compacted."""
         keys, states = self._keys, Counter[JobState]()
-        now = self._context.wall_time()
+        now = self._now_ms()
         later = Get(start=keys.due_after(now), end=keys.later + job_keys.END)
         ranges = [Get(prefix=keys.jobs), Get(prefix=keys.dead), later]
         jobs, dead, states["delayed"] = self._count(ranges, revision)
@@ -55,46 +58,93 @@ class Inventory[V]:
         delayed, running = states["delayed"], states["running"]
         return JobCounts(jobs - delayed - running, delayed, running, dead)
 
-    def _state(self, key: str, claim: KeyValue[bytes] | None, now: float) -> JobState:
+    def _now_ms(self) -> int:
+        return (read_clock(self._context)).time_ms
+
+    def _state(self, key: str, claim: KeyValue[bytes] | None, now_ms: int) -> JobState:
+        if key.startswith(self._keys.dead):
+            return "dead"
         if claim is not None and claim.lease:
             return "running" if claim.raw_value else "delayed"
-        return "delayed" if self._keys.due(key) > now else "waiting"
+        return "delayed" if self._keys.due_ms(key) > now_ms else "waiting"
+
+    def oldest_age(self) -> float | None:
+        """Return the seconds since the push of the oldest job that is not delayed or dead."""
+        keys, now_ms = self._keys, self._now_ms()
+        oldest, start = list[KeyValue[bytes]](), keys.jobs
+        while start < keys.later and (
+            first := self._page(Get(start=start, end=keys.later, keys_only=True, limit=1))
+        ):
+            oldest += first
+            priority = keys.place(first[0].key).partition("/")[0]
+            start = f"{keys.jobs}{priority}0"  # "0" follows "/".
+        places = [keys.place(job.key) for job in oldest]
+        due = Get(start=keys.later, end=keys.due_after(now_ms), keys_only=True, limit=READ_JOBS_MAX)
+        for page in pages(self._context, due):
+            places += [keys.place(job.key) for job in page]
+        times_ms = [push.time_ms for place in places if (push := job_keys.push_of(place))]
+        if not places or len(times_ms) < len(places):
+            return None
+        return max(now_ms - min(times_ms), 0) / 1000
 
     def jobs(self, *, dead: bool) -> Iterator[JobInfo[V]]:
         """Yield either the dead jobs or the others, in the order of their keys."""
         keys = self._keys
         for page in self._pages(keys.dead if dead else keys.jobs, Get(limit=PAGE_KEYS)):
-            errors = self._read([keys.error(each.key) for each in page])
-            claims = [] if dead else self._read([keys.claim(each.key) for each in page])
-            now = self._context.wall_time()
-            for index, (pair, error) in enumerate(zip(page, errors, strict=True)):
-                yield JobInfo(
-                    self._context.with_codec(pair),
-                    "dead" if dead else self._state(pair.key, claims[index], now),
-                    job_keys.priority(keys.place(pair.key)),
-                    None if error is None else to_text(error.raw_value),
-                )
+            yield from self._describe(list(page))
 
-    def revive(self, writer: Writer, dead: Page[bytes]) -> int:
+    def get(self, id: str) -> JobInfo[V] | None:
+        """Return the job with `id`, if it exists."""
+        pair = self.read(id)
+        return None if pair is None else (self._describe([pair]))[0]
+
+    def read(self, id: str) -> KeyValue[bytes] | None:
+        """Return the key and value of the job with `id`, if it exists."""
+        while found := (self._lookup.by_id(id))[0]:
+            if pair := self._context.send(kv.get(self._context.raw, found.key)):
+                return pair
+        return None
+
+    def _describe(self, pairs: list[KeyValue[bytes]]) -> list[JobInfo[V]]:
+        keys, jobs = self._keys, list[JobInfo[V]]()
+        errors = self._read([keys.error(each.key) for each in pairs])
+        claims = self._read([keys.claim(each.key) for each in pairs])
+        now_ms = self._now_ms()
+        for pair, error, claim in zip(pairs, errors, claims, strict=True):
+            state, place = self._state(pair.key, claim, now_ms), keys.place(pair.key)
+            text = None if error is None else to_text(error.raw_value)
+            job = JobInfo(
+                self._context.with_codec(pair),
+                state,
+                job_keys.priority(place),
+                last_error=text or NO_REASON if state == "dead" else text,
+                id=job_keys.job_id(place),
+                attempts=job_keys.deliveries(pair),
+                worker=_worker(claim.raw_value) if claim and state == "running" else None,
+            )
+            jobs.append(job)
+        return jobs
+
+    def revive(self, writer: Writer, dead: Iterable[KeyValue[bytes]]) -> int:
         """Move the `dead` jobs that are unchanged back to the queue, and return their number."""
         keys, revived = self._keys, 0
         for pair in dead:
             key = keys.jobs + job_keys.original(keys.place(pair.key))
+            moving = keys.moving(pair, key, pair.lease)
             unchanged = [Key(pair.key).revision == pair.revision]
-            resetting = Delete(keys.error(key))
-            back = Put(key, pair.raw_value, lease=pair.lease)
-            moving: list[Delete | Put] = [Delete(pair.key), back]
-            counting, until = keys.counting(pair.lease, 1), self._context.deadline(None)
-            try:
-                written = writer.move(Txn(unchanged, [*moving, resetting]), counting, until)
-            except e.InvalidArgument as error:
-                if TOO_MANY_OPERATIONS not in str(error):
-                    raise
-                if written := writer.move(Txn(unchanged, moving), counting, until):
-                    is_old = Key(keys.error(key)).revision < written.revision
-                    writer.write(Txn([is_old], [resetting]), until)
-            revived += written is not None
+            reviving = Txn(unchanged, [*moving[:2], Delete(keys.error(key))])
+            revived += writer.move(reviving, moving[2:], self._context.deadline(None))
         return revived
+
+    def cancel(self, writer: Writer, id: str) -> bool:
+        """Delete the job with `id`, unless it is running. Return whether it was deleted."""
+        while job := (self._lookup.by_id(id))[0]:
+            claim = self._context.send(kv.get(self._context.raw, self._keys.claim(job.key)))
+            if self._state(job.key, claim, 0) == "running":
+                return False
+            if self._delete(writer, [job]):
+                return True
+        return False
 
     def purge(self, writer: Writer, states: Collection[str]) -> int:
         """Delete the jobs that are in `states`, and return their number."""
@@ -127,7 +177,7 @@ class Inventory[V]:
         # A claim changes its job, so a job that is unchanged afterwards has no newer claim.
         claims = self._read([keys.claim(job.key) for job in jobs])
         found = self._read([job.key for job in jobs], keys_only=True)
-        now = self._context.wall_time()
+        now = self._now_ms()
         return [
             job
             for job, stored, claim in zip(jobs, found, claims, strict=True)
@@ -140,14 +190,15 @@ class Inventory[V]:
         if not jobs:
             return 0
         keys, until = self._keys, self._context.deadline(None)
-        deleting = Txn(
-            [Key(job.key).revision == job.revision for job in jobs],
-            [Delete(key) for x in jobs for key in (x.key, keys.claim(x.key), keys.error(x.key))],
-        )
+        deleting: list[Delete] = []
+        for job in jobs:
+            deleting += [Delete(job.key), Delete(keys.claim(job.key)), Delete(keys.error(job.key))]
+            deleting += keys.unindexing(job.key)
+        unchanged = [Key(job.key).revision == job.revision for job in jobs]
         leases = self._leases([job for job in jobs if job.key.startswith(keys.jobs)])
         counting = [put for lease, count in leases.items() for put in keys.counting(lease, -count)]
         try:
-            if writer.delete(deleting, until, counting):
+            if writer.delete(Txn(unchanged, deleting), until, counting):
                 return len(jobs)
         except e.InvalidArgument:  # The server allows fewer operations than by default.
             if len(jobs) == 1:
@@ -156,19 +207,16 @@ class Inventory[V]:
 
     def _leases(self, jobs: list[KeyValue[bytes]]) -> Counter[int]:
         """Count the jobs by lease. etcd 3.7 returns a key's lease only with its value."""
-        if not all(job.lease for job in jobs):
+        tallies = Get(prefix=self._keys.tallies, count_only=True)
+        if not all(job.lease for job in jobs) and (self._page(tallies)).count:
             jobs = [job for job in self._read([x.key for x in jobs]) if job]
         return Counter(job.lease for job in jobs)
 
+    def _page(self, wanted: Get) -> Page[bytes]:
+        return self._context.send(kv.page(self._context.raw, wanted))
+
     def _pages(self, prefix: str, options: Get) -> Iterator[Page[bytes]]:
-        start, end = prefix, prefix + job_keys.END
-        while page := self._context.send(
-            kv.page(self._context.raw, replace(options, start=start, end=end))
-        ):
-            yield page
-            if not page.more:
-                return
-            start = page[-1].key + "\0"
+        return pages(self._context, replace(options, start=prefix, end=prefix + job_keys.END))
 
     def _read(self, keys: list[str], *, keys_only: bool = False) -> list[KeyValue[bytes] | None]:
         """Read `keys`, which are usually adjacent, as ranges (see `context`)."""
@@ -192,3 +240,12 @@ class Inventory[V]:
             first = self._count(ranges[:half], revision)
             return first + self._count(ranges[half:], revision)
         return [page.count for page in result.responses]
+
+
+def _worker(claim: bytes) -> JobWorker | None:
+    """Decode the value of a claim, which `claiming` describes."""
+    identity, _, started_ms = claim.partition(b" ")[2].rpartition(b" ")
+    host, pid = parse_identity(identity)
+    if host is None or pid is None:
+        return None
+    return JobWorker(host, pid, int(started_ms) / 1000 if started_ms.isdigit() else None)

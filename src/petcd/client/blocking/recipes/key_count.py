@@ -7,10 +7,13 @@ count and the current revision give an upper bound. The keys are counted again o
 exceeds the limit.
 """
 
+from contextlib import suppress
 from typing import Any, NamedTuple
 
+from petcd.client import errors as e
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.requests import kv
+from petcd.client.results import Page
 from petcd.client.transactions import Get
 
 PREFIXES_MAX = 1000
@@ -25,20 +28,27 @@ class Bound(NamedTuple):
 
 
 class KeyCount:
-    """The keys under `prefix`, to which one revision adds at most `per_revision` keys."""
+    """The keys under `prefix`, to which one revision adds at most `per_revision` keys.
 
-    def __init__(self, context: RecipeContext[Any], prefix: str, per_revision: int) -> None:
+    The keys under the prefix `also` count too, if the user may read them.
+    """
+
+    def __init__(
+        self, context: RecipeContext[Any], prefix: str, per_revision: int, *, also: str = ""
+    ) -> None:
         self._context = context
         self._prefix = prefix
+        self._also = also
         self._per_revision = per_revision
         self._bounds = context.shared.key_counts
         self._name = context.raw.key(prefix)
 
-    def read(self, limit: float, until: float) -> Bound:
-        """Return a bound at the current revision. A bound above `limit` is the exact count."""
+    def read(self, limit: float, until: float, revision: int = 0) -> Bound:
+        """Return a bound at the current revision, which the caller may know as `revision`. A bound
+        above `limit` is the exact count."""
         keys, known_at = self._bounds.get(self._name, (0, 0))
         if known_at and keys <= limit:
-            revision = self._context.revision(self._prefix, until)
+            revision = revision or self._context.revision(self._prefix, until)
             keys += (revision - known_at) * self._per_revision
             if known_at <= revision and keys <= limit:  # A restore can lower the revision.
                 return Bound(keys, revision)
@@ -46,12 +56,18 @@ class KeyCount:
 
     def exact(self, until: float) -> Bound:
         """Count the keys at the current revision."""
-        call = kv.page(self._context.raw, Get(prefix=self._prefix, count_only=True))
-        page = self._context.send(call, until)
+        page, more = self._count(self._prefix, until), 0
+        if self._also:
+            with suppress(e.PermissionDenied):
+                more = (self._count(self._also, until)).count
         if len(self._bounds) >= PREFIXES_MAX:
             self._bounds.clear()
-        bound = self._bounds[self._name] = Bound(page.count, page.revision)
+        bound = self._bounds[self._name] = Bound(page.count + more, page.revision)
         return bound
+
+    def _count(self, prefix: str, until: float) -> Page[bytes]:
+        call = kv.page(self._context.raw, Get(prefix=prefix, count_only=True))
+        return self._context.send(call, until)
 
     def added(self, before: Bound, keys: int, revision: int) -> None:
         """Record that this client's write at `revision` added exactly `keys` keys."""

@@ -17,12 +17,13 @@ lazy from petcd.client.blocking.recipes.election import Election
 lazy from petcd.client.blocking.recipes.lock import Lock
 lazy from petcd.client.blocking.recipes.lock_queue import LockQueue
 lazy from petcd.client.blocking.recipes.queue import Queue
+lazy from petcd.client.blocking.recipes.queue_names import queue_names
 lazy from petcd.client.blocking.recipes.registry import Registry
 lazy from petcd.client.blocking.recipes.singleton import Leadership, Singleton
 lazy from petcd.client.blocking.recipes.topic import Topic
+lazy from petcd.client.job_reports import QueueInfo
 lazy from petcd.client.results import Event
 
-WEEK_S = 7 * 24 * 3600
 Text = str | bytes
 
 
@@ -433,10 +434,10 @@ class Recipes[V]:
         self,
         name: str,
         *,
-        ttl: Duration = 10,
+        ttl: Duration = 60,
         attempts: int = 5,
         max_jobs: int = 100_000,
-        max_age: Duration = WEEK_S,
+        max_age: Duration | None = None,
         retry_delay: Duration = 2,
         codec: None = None,
     ) -> Queue[V]: ...
@@ -446,10 +447,10 @@ class Recipes[V]:
         self,
         name: str,
         *,
-        ttl: Duration = 10,
+        ttl: Duration = 60,
         attempts: int = 5,
         max_jobs: int = 100_000,
-        max_age: Duration = WEEK_S,
+        max_age: Duration | None = None,
         retry_delay: Duration = 2,
         codec: Codec[W],
     ) -> Queue[W]: ...
@@ -458,10 +459,10 @@ class Recipes[V]:
         self,
         name: str,
         *,
-        ttl: Duration = 10,
+        ttl: Duration = 60,
         attempts: int = 5,
         max_jobs: int = 100_000,
-        max_age: Duration = WEEK_S,
+        max_age: Duration | None = None,
         retry_delay: Duration = 2,
         codec: Codec[Any] | None = None,
     ) -> Queue[Any]:
@@ -471,13 +472,13 @@ class Recipes[V]:
 
         Args:
             name: The queue's name. Store no other keys under `name/`.
-            ttl: Lease TTL in seconds. If a worker dies or loses contact with the cluster, its jobs
-                are redelivered after this long.
+            ttl: Lease TTL in seconds. If a worker dies, stalls or loses contact with the cluster,
+                its jobs are redelivered after this long. A job may run for any time.
             attempts: Maximum number of deliveries of a job. After that, the job moves to the
                 dead-letter queue (`Queue.dead`).
-            max_jobs: Maximum number of jobs in the queue. `push` fails when the queue is full.
-            max_age: Seconds after which a job is deleted even if it is unfinished, one week by
-                default. The deletion may happen up to 10% of `max_age` late.
+            max_jobs: Maximum number of jobs, including dead jobs. `push` fails at this limit.
+            max_age: Seconds after which a job is deleted even if it is unfinished. The deletion may
+                happen up to 10% of `max_age` late. `None` sets no limit.
             retry_delay: Seconds before a job whose `with` block raised an exception is delivered
                 again. The delay doubles with each attempt, up to 5 minutes. 0 disables it.
             codec: Converts the jobs' values. `None` uses the client's codec.
@@ -504,9 +505,26 @@ class Recipes[V]:
             ttl=to_seconds(ttl),
             attempts=attempts,
             max_jobs=max_jobs,
-            max_age=to_seconds(max_age),
+            max_age=inf if max_age is None else to_seconds(max_age),
             retry_delay=to_seconds(retry_delay),
         )
+
+    def queues(self, prefix: str = "") -> list[QueueInfo]:
+        """List the queues that have a job, even a dead one. Consumer groups are omitted.
+
+        The call reads the names of the keys under `prefix`, except for most jobs.
+
+        Args:
+            prefix: List only the queues whose names start with this text.
+
+        Returns:
+            The queues, sorted by name, with their counts and the ages of their oldest jobs.
+        """
+        queues = []
+        for name in queue_names(self._recipe_context(), prefix):
+            queue = self.queue(name)
+            queues.append(QueueInfo(name, queue.counts(), queue.oldest_age()))
+        return queues
 
     @overload
     def topic(

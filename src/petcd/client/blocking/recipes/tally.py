@@ -8,13 +8,7 @@
     NAME/writers/lost               "EXPIRED UNACCOUNTED": the totals of the deleted tallies
 
 The transaction that adds or removes a job also updates its tally, so the balance of an expired
-lease is the number of its expired jobs. However, workers before 0.6.0 finish jobs without counting.
-A loss is therefore confirmed in the store's history, by counting the jobs that were deleted in the
-same revision as the timer. If that revision is compacted, the balance is reported as unaccounted.
-
-No key can replace the history. It would have to outlast the lease and be deleted by an older
-worker, which deletes only the job and its claim. A job without a lease would ignore `max_age`, and
-a claim for each waiting job would be downloaded by each pull of an older worker.
+lease is the number of its expired jobs. A job without `max_age` has neither a lease nor a tally.
 """
 
 import re
@@ -27,6 +21,7 @@ from petcd.client import errors as e
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.job_keys import END, QueueKeys
 from petcd.client.blocking.recipes.key_count import Bound
+from petcd.client.blocking.recipes.week_leases import WeekLeases
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, txn
 from petcd.client.results import KeyValue, Page
@@ -68,6 +63,14 @@ def _prefix(pair: KeyValue[bytes]) -> str:
     return pair.key.rpartition("/")[0] + "/"
 
 
+def _outcome(pairs: list[KeyValue[bytes]]) -> Losses | None:
+    """Return the losses of one lease, or None if it may still have jobs."""
+    missing = max(balance(pairs), 0)
+    if missing and any(pair.key.endswith("/timer") for pair in pairs):
+        return None
+    return Losses(expired=missing)
+
+
 class _Page(NamedTuple):
     tallies: list[list[KeyValue[bytes]]]
     rest: str
@@ -85,14 +88,15 @@ def _split(page: Page[bytes]) -> _Page:
 class Tally:
     """Reads and deletes the tallies of one queue."""
 
-    def __init__(self, context: RecipeContext[Any], keys: QueueKeys, max_age: float) -> None:
+    def __init__(
+        self, context: RecipeContext[Any], keys: QueueKeys, weeks: WeekLeases, max_age: float
+    ) -> None:
         self._context = context
         self._keys = keys
         self._pause_s = min(CHECK_S, max_age * CHECK_AGE_SHARE)
         self._check_at = -inf
         self._rest = ""
-        self._search = ("", 0, 0)
-        """The timer and the bounds of the last binary search, so that a slow link can resume it."""
+        self._weeks = weeks
 
     def losses(self, revision: int) -> Losses:
         """Return the losses up to `revision`, without writing. Raises Compacted."""
@@ -102,7 +106,7 @@ class Tally:
             call = kv.page(self._context.raw, self._page(start, revision))
             tallies, start = _split(self._context.send(call))
             for pairs in tallies:
-                lost = lost.plus(self._outcome(pairs, revision, inf, None) or Losses())
+                lost = lost.plus(_outcome(pairs) or Losses())
         return lost
 
     def is_due(self) -> bool:
@@ -140,12 +144,18 @@ class Tally:
 
     def _settle(self, page: _Page, jobs: Bound, stop_at: float, until: float) -> None:
         """Delete the tallies that have no jobs. `page` must be from the revision of `jobs`."""
+        self._delete_unused(page, jobs, stop_at, until)
+        counted = [x.lease for pairs in page.tallies if _outcome(pairs) is None for x in pairs]
+        self._weeks.detach(filter(None, counted), stop_at, until)
+        if self._weeks.rest:
+            self._check_at = -inf
+
+    def _delete_unused(self, page: _Page, jobs: Bound, stop_at: float, until: float) -> None:
         for pairs in page.tallies:
-            self._rest = _prefix(pairs[0])
-            lost = self._outcome(pairs, jobs.revision, stop_at, until)
+            self._rest, lost = _prefix(pairs[0]), _outcome(pairs)
             if self._context.io.now() > stop_at:
                 return
-            # If older workers have drained the queue, its tallies still count jobs.
+            # The tally of an empty queue still counts the jobs that a full store has removed.
             if lost is not None or not jobs.keys:
                 self._delete(pairs, lost or Losses(), jobs, until)
                 if page.rest:
@@ -160,36 +170,6 @@ class Tally:
         prefix = self._keys.tallies
         return Get(start=start or prefix, end=prefix + END, limit=PAGE_KEYS, revision=revision)
 
-    def _outcome(
-        self, pairs: list[KeyValue[bytes]], revision: int, stop_at: float, until: float | None
-    ) -> Losses | None:
-        """Return the losses of one lease, or None if it may still have jobs or `stop_at` passed."""
-        timer, missing = _prefix(pairs[0]) + "timer", balance(pairs)
-        if missing <= 0:
-            return Losses()
-        if any(pair.key == timer for pair in pairs):
-            return None
-        searched, before, after = self._search
-        if searched != timer or after > revision:
-            before, after = min(pair.create_revision for pair in pairs), revision
-        while after - before > 1:
-            if self._context.io.now() > stop_at:
-                return None
-            middle, exists = (before + after) // 2, 1
-            with suppress(e.Compacted):
-                exists = self._count(timer, middle, until)
-            before, after = (middle, after) if exists else (before, middle)
-            self._search = timer, before, after
-        with suppress(e.Compacted):
-            if self._count(timer, before, until):  # A copy of the keys has no such history.
-                jobs = [self._count(self._keys.jobs, x, until) for x in (before, after)]
-                return Losses(expired=min(max(jobs[0] - jobs[1], 0), missing))
-        return Losses(unaccounted=missing)
-
-    def _count(self, prefix: str, revision: int, until: float | None) -> int:
-        call = kv.page(self._context.raw, Get(prefix=prefix, count_only=True, revision=revision))
-        return (self._context.send(call, until)).count
-
     def _delete(
         self, pairs: list[KeyValue[bytes]], lost: Losses, jobs: Bound, until: float
     ) -> None:
@@ -201,8 +181,6 @@ class Tally:
             Key(prefix=prefix).revision < jobs.revision + 1,
         ]
         then: list[Delete | Put] = [Delete(prefix=prefix)]
-        if not jobs.keys:
-            then.append(Delete(keys.verified))
         if any(lost):
             stored = context.send(kv.get(context.raw, keys.lost), until)
             when.append(Key(keys.lost).revision == (stored.revision if stored else 0))
@@ -216,5 +194,4 @@ class Tally:
             if not isinstance(error, e.OutcomeUnknown):
                 return
         if any(lost):
-            doubt = "" if lost.expired else ", unless workers older than 0.6.0 finished them"
-            LOGGER.error("%d job(s) of %r expired at max_age%s", sum(lost), keys.name, doubt)
+            LOGGER.error("%d job(s) of %r expired at max_age", lost.expired, keys.name)

@@ -33,8 +33,9 @@ from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, leases, txn
+from petcd.client.requests.call import Call
 from petcd.client.results import KeyValue, TransactionResult
-from petcd.client.transactions import Get, Key, Operation, Put, Txn
+from petcd.client.transactions import Delete, Get, Key, Operation, Put, Txn
 from petcd.wire.codec import BOOL, Message, field
 from petcd.wire.header import ResponseHeader
 
@@ -48,8 +49,11 @@ get a new lease. A key can therefore outlive its maximum age by up to this fract
 NO_SPACE = "database space exceeded"
 TOO_MANY_OPERATIONS = "too many operations"
 """Part of the error for a transaction that exceeds `--max-txn-ops`."""
+CLAIM_BYTES = 128
+"""Enough for the value of a claim, which includes the worker's host name."""
 POOL_WRITERS = 256
 """The most transactions that a `WriterPool` has in flight by default. Each needs a marker key."""
+_UNCOUNTED = "cannot count a job in %r, so the number of expired jobs can be wrong: %s"
 Send = Callable[[Txn, float], TransactionResult[bytes]]
 """Sends a transaction once, with a deadline."""
 
@@ -82,6 +86,11 @@ def _decode_outcome(
     return decode(response)
 
 
+def without_responses(call: Call[TransactionResult[bytes]]) -> Call[TransactionResult[bytes]]:
+    """Return a transaction call whose result has no responses if it succeeds."""
+    return call._replace(decode=partial(_decode_outcome, call.decode))
+
+
 class Writer:
     """Sends transactions so that each takes effect at most once, even if it is retried. Tasks or
     threads may share a `Writer`, which then sends their transactions one at a time."""
@@ -101,8 +110,11 @@ class Writer:
         self._number = 0
         self.has_low_limit = False
         """Whether the server has rejected a write for its number of operations."""
-        keys = [f"{self._below}{name}" for name in ("claim", "marker")]
-        self._headroom = Txn([Key(keys[0]).version < 0], [Put(key, bytes(64)) for key in keys])
+        self.on_lost: Callable[[Lease], object] | None = None
+        """Called with each session lease that is lost."""
+        claim, marker = f"{self._below}claim", f"{self._below}marker"
+        room = [Put(claim, bytes(64 + CLAIM_BYTES)), Put(marker, bytes(64))]
+        self._headroom = Txn([Key(claim).version < 0], room)
 
     def _session(self, until: float) -> Lease:
         """Return the session lease. Grant a new lease if it was lost, or inherited in a fork."""
@@ -111,7 +123,9 @@ class Writer:
             for lost in [each for each in self._leases.copy() if each.lost]:
                 self._forget(lost)
             granted: list[Lease] = []
-            grant = partial(self._context.grant, self._ttl, store=granted.append)
+            grant = partial(
+                self._context.grant, self._ttl, store=granted.append, on_lost=self.on_lost
+            )
             try:
                 lease = self._context.retry(grant, until)
                 self._leases[lease] = finalizer = finalize(self, _let_expire, lease)
@@ -175,8 +189,8 @@ class Writer:
             call = txn.transaction(self._context.raw, wanted)
             return (self._context.once(call, until)).succeeded
 
-    def move(self, wanted: Txn, counting: Sequence[Put], until: float) -> Written | None:
-        """Like `write`, for a transaction whose first two operations move a job.
+    def move(self, wanted: Txn, counting: Sequence[Operation], until: float) -> bool:
+        """Write a transaction whose first two operations move a job. Return whether it was applied.
 
         A move frees no space, so the writes in `counting` are omitted if they would take the
         `headroom`. Without that headroom, no worker could claim a job.
@@ -184,12 +198,32 @@ class Writer:
         moving = Txn([], wanted.then[:2])  # Nesting saves an operation at a low `--max-txn-ops`.
         counted = Txn(wanted.when, [moving, *wanted.then[2:], *counting, self._headroom])
         try:
-            return self.write(counted, until)
-        except e.ResourceExhausted as error:
-            if written := self.write(wanted, until):
-                text = "cannot count a job in %r, so the number of expired jobs can be wrong: %s"
-                LOGGER.error(text, self._below, error)
-            return written
+            if counting:
+                try:
+                    return self.write(counted, until) is not None
+                except e.ResourceExhausted as error:
+                    LOGGER.error(_UNCOUNTED, self._below, error)
+                    counting = ()
+            return self.write(wanted, until) is not None
+        except e.InvalidArgument:
+            return self.move_in_steps(Txn(wanted.when, [*wanted.then, *counting]), until)
+
+    def move_in_steps(self, wanted: Txn, until: float) -> bool:
+        """Like `move`, if the server's limits reject the whole transaction.
+
+        The first step only moves the job, under a condition that the move makes false. That request
+        is smaller than the push was, which had a marker and the `headroom`, so every job can move.
+        """
+        moving = txn.transaction(self._context.raw, Txn(wanted.when, wanted.then[:2]))
+        if not (self._context.send(moving, until)).succeeded:
+            return False
+        self.delete(Txn([], [x for x in wanted.then[2:] if isinstance(x, Delete)]), until)
+        if counting := [x for x in wanted.then[2:] if isinstance(x, Put)]:
+            try:
+                self.write(Txn([], [*counting, self._headroom]), until)
+            except e.ResourceExhausted as error:
+                LOGGER.error(_UNCOUNTED, self._below, error)
+        return True
 
     def _write_with_retries(
         self, wanted: Txn | Callable[[Lease], Txn], until: float, send: Send
@@ -253,7 +287,7 @@ class Writer:
         """Send one attempt of a write, which already includes the marker."""
         call = txn.transaction(self._context.raw, marked)
         if not any(isinstance(each, Get) for each in marked.then):
-            call = call._replace(decode=partial(_decode_outcome, call.decode))
+            call = without_responses(call)
         return self._context.once(call, until)
 
     def _read_outcome(self, lease: Lease, until: float) -> Written | None:

@@ -1,0 +1,133 @@
+# Generated from petcd/client/aio/recipes/week_leases.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m devtools.generators.blocking
+"""Detaches jobs from the lease with which releases before 0.8.0 deleted them after a week.
+
+Only its TTL shows that a lease came from that default. An explicit week of those releases looks
+the same, so a queue object that has a `max_age` itself detaches nothing.
+
+A queue object looks at the leases of the `tally` and of the first dead job. If one of them is such
+a lease, the object moves all jobs that are not running, a part of them in each push or pull.
+"""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from math import inf
+from typing import Any
+
+from petcd.client import errors as e
+from petcd.client.blocking.recipes import job_keys
+from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.job_keys import END, QueueKeys
+from petcd.client.requests import kv, leases, txn
+from petcd.client.results import KeyValue
+from petcd.client.transactions import Get, Key, Operation, Put, Txn
+
+WEEK_S = 7 * 24 * 3600
+WEEK_TTLS = (665_281, 665_282)
+"""The TTLs that a producer and a group's consumer requested for a week."""
+PAGE_JOBS = 25
+"""The jobs per read and per move. By default, a transaction may have 128 operations."""
+LEASES_MAX = 1000
+"""The number of leases whose kind a queue object remembers."""
+
+
+def distinct_age(max_age: float) -> float:
+    """Return `max_age`, or a few seconds more if its lease would have one of the WEEK_TTLS."""
+    return WEEK_S + 3 if WEEK_S - 2 < max_age < WEEK_S + 3 else max_age
+
+
+class WeekLeases:
+    """The jobs of one queue that an earlier release has stored with its default `max_age`."""
+
+    def __init__(self, context: RecipeContext[Any], keys: QueueKeys, max_age: float) -> None:
+        self._context = context
+        self._keys = keys
+        self._is_enabled = max_age == inf
+        self._kept: dict[int, int] = {}
+        self.rest = ""
+        """The key at which an unfinished scan continues."""
+
+    def kept(self, lease: int, until: float) -> int:
+        """Return the lease that a job on `lease` should have."""
+        if not (lease and self._is_enabled):
+            return lease
+        if (kept := self._kept.get(lease)) is None:
+            status = self._context.send(leases.status(self._context.raw, lease), until)
+            if len(self._kept) >= LEASES_MAX:
+                self._kept.clear()
+            kept = self._kept[lease] = 0 if status and status.ttl in WEEK_TTLS else lease
+        return kept
+
+    def detach(self, counted: Iterable[int], stop_at: float, until: float) -> None:
+        """Start or continue a scan, until `stop_at`. `counted` are the leases of some tallies."""
+        if not self._is_enabled:
+            return
+        try:
+            if not self.rest and self._is_needed(list(counted), until):
+                self.rest = self._keys.jobs
+            while self.rest and self._context.io.now() < stop_at:
+                self.rest = self._detach_page(self.rest, until)
+        except (
+            e.PermissionDenied,
+            e.ResourceExhausted,
+        ):  # Another client, or a later check, does it.
+            self.rest = ""
+
+    def _is_needed(self, counted: list[int], until: float) -> bool:
+        for lease in counted:
+            if self.kept(lease, until) != lease:
+                return True
+        dead = self._read(Get(prefix=self._keys.dead, limit=1), until)
+        return bool(dead) and self.kept(dead[0].lease, until) != dead[0].lease
+
+    def _detach_page(self, start: str, until: float) -> str:
+        """Detach the jobs of one page, and return the start of the next page, or "" at the end."""
+        keys = self._keys
+        is_dead = start.startswith(keys.dead)
+        end = (keys.dead if is_dead else keys.jobs) + END
+        page = self._read(Get(start=start, end=end, limit=PAGE_JOBS), until)
+        jobs = [job for job in page if self.kept(job.lease, until) != job.lease]
+        if jobs and not is_dead:
+            claims = Get(start=keys.claim(jobs[0].key), end=keys.claim(jobs[-1].key) + "\0")
+            running = {claim.key for claim in self._read(claims, until) if claim.lease}
+            jobs = [job for job in jobs if keys.claim(job.key) not in running]
+        if jobs:
+            self._move(jobs, until)
+        if len(page) == PAGE_JOBS:
+            return page[-1].key + "\0"
+        return "" if is_dead else keys.dead
+
+    def _move(self, jobs: list[KeyValue[bytes]], until: float) -> None:
+        """Move the jobs together, or else each job that is unchanged. A claim changes its job."""
+        keys = self._keys
+        when = [Key(job.key).revision == job.revision for job in jobs]
+        then: list[Operation] = []
+        for job in jobs:
+            place = keys.moved(job, job_keys.deliveries(job))
+            key = (keys.dead if job.key.startswith(keys.dead) else keys.jobs) + place
+            key = keys.delayed(place, due_ms) if (due_ms := keys.due_ms(job.key)) else key
+            then += keys.moving(job, key, 0)[:2]
+        rest: list[Operation] = [
+            Txn([Key(error).version > 0], [Put(error, lease=0)])
+            for error in {keys.error(job.key): None for job in jobs}
+        ]
+        counted = [job.lease for job in jobs if job.key.startswith(keys.jobs)]
+        for lease in dict.fromkeys(counted):
+            rest += keys.counting(lease, -counted.count(lease))
+        try:
+            self._send(Txn(when, then + rest), until)
+        except e.InvalidArgument:  # The transaction exceeds a limit of the server.
+            if jobs[1:]:
+                self._move(jobs[: len(jobs) // 2], until)
+                self._move(jobs[len(jobs) // 2 :], until)
+            else:
+                with suppress(e.InvalidArgument):
+                    if self._send(Txn(when, then), until):
+                        self._send(Txn([], rest), until)
+
+    def _send(self, wanted: Txn, until: float) -> bool:
+        call = txn.transaction(self._context.raw, wanted)
+        return (self._context.send(call, until)).succeeded
+
+    def _read(self, wanted: Get, until: float) -> list[KeyValue[bytes]]:
+        return list(self._context.send(kv.page(self._context.raw, wanted), until))
