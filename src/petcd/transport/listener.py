@@ -76,6 +76,7 @@ class Listener(ConnectionGroup):
         self._sweeping = Job(share, "connection timeouts", self._sweep_step)
         self._sweeper: asyncio.TimerHandle | None = None
         self._servers: list[asyncio.Server] = []
+        self._with_crl: set[ServerTls] = set()
 
     # -- start and stop --------------------------------------------------------------------------
 
@@ -136,6 +137,8 @@ class Listener(ConnectionGroup):
     ) -> Callable[[], asyncio.Protocol]:
         if tls is not None:
             self.handshakes.start()
+            if tls.settings.crl_file:
+                self._with_crl.add(tls)
             return lambda: TlsSocket(
                 self, tls, ServerConnection(self, offer), allow_plaintext=allow_plaintext
             )
@@ -206,6 +209,8 @@ class Listener(ConnectionGroup):
         now = self.loop.time()
         self.handshakes.end_slow(now)
         self.report_rejections()
+        for tls in self._with_crl:
+            tls.context()  # reloads a changed CRL, although no client connects
         if not self._unswept:
             self._unswept = list(self.connections)
         if self._sweep_step():
@@ -217,6 +222,9 @@ class Listener(ConnectionGroup):
         for connection in batch:
             if connection in self.connections:
                 connection.sweep(now)
+                transport = connection.transport
+                if self._with_crl and transport and transport.get_extra_info("is_revoked"):
+                    transport.abort()
                 if connection.progress.is_stalled:
                     self._stalled[connection.share] = connection
         if not self._unswept:

@@ -2,8 +2,9 @@
 
 `ServerTls` and `ClientTls` check their files for changes before each new connection, and reload
 them if needed. Certificates can therefore be renewed without a restart, and open connections are
-not affected. If the changed files are unusable, as in the middle of a renewal, the problem is
-reported once to `on_fault`, and the previously loaded certificates stay in use.
+not affected, except that a listener closes those of revoked certificates. If the changed files are
+unusable, as in the middle of a renewal, the problem is reported once to `on_fault`, and the
+previously loaded certificates stay in use.
 
 `cryptography` and pyOpenSSL are slow to import, so this module imports the modules that need them
 inside functions. A process that uses no TLS never loads these libraries.
@@ -57,12 +58,15 @@ class _ReloadingTls[Context]:
                 self._on_fault(str(error))
         return self._context
 
+    def is_revoked(self, chain: Sequence[Certificate]) -> bool:
+        """Return whether the CRL lists any presented certificate, not only the leaf, as in etcd."""
+        return any(certificate.serial_number in self._revoked for certificate in chain)
+
     def _denial(self, chain: Sequence[Certificate], *, is_verified: bool) -> str | None:
         """Check a presented chain against the CRL and the allowed CNs and host names. Return the
         reason to reject it, or None."""
         settings, other = self.settings, self.other
-        # As in etcd, the CRL applies to every presented certificate, not only to the leaf.
-        if any(certificate.serial_number in self._revoked for certificate in chain):
+        if self.is_revoked(chain):
             return f"{certificate_of(other)} is revoked"
         if not (settings.allowed_cns or settings.allowed_hostnames):
             return None

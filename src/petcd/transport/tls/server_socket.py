@@ -304,8 +304,10 @@ class TlsSocket(asyncio.Protocol):
             self._socket.abort()
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """Return the `ServerSession` for the name `ssl_object`, and the underlying socket
-        transport's information for any other name."""
+        """Return the `ServerSession` for the name `ssl_object`, whether the CRL now lists the
+        client's certificate for `is_revoked`, and the socket's information for any other name."""
+        if name == "is_revoked":
+            return self._session is not None and self._tls.is_revoked(self._session.chain)
         if name == "ssl_object":
             return self._session
         return default if self._socket is None else self._socket.get_extra_info(name, default)
