@@ -3,7 +3,6 @@
 import asyncio
 import json
 import os
-import socket
 import subprocess
 import sys
 import time
@@ -17,6 +16,7 @@ from typing import Any
 
 import pytest
 
+import petcd
 from petcd.client import methods
 from petcd.server.start.etcd_v2_keys import read_v2_keys
 from petcd.wire.cluster import (
@@ -174,13 +174,19 @@ def test_v2_keys_are_read_from_its_files_as_it_had_them(stack: ExitStack) -> Non
     found = read_v2_keys(str(server.folder / "data"), "")
     assert {key.path: key.value for key in found.keys} == wanted
     assert found.is_protected
-    with socket.socket() as silent:  # a local port that never responds
-        silent.bind(("127.0.0.1", 0))
-        endpoint = f"http://127.0.0.1:{silent.getsockname()[1]}"
-        words = ("--no-sync", "--endpoints", endpoint, "import", "--data-dir")
-        command = [sys.executable, "-m", "petcd.cli.etcdctl", *words, server.folder / "data"]
-        told = subprocess.run(command, capture_output=True, check=False)
-    assert b"its users and roles are not imported" in told.stderr
+    with petcd.Server() as unprotected, petcd.Server(users={"root": "pw"}) as protected:
+
+        def imported(target: petcd.Server, *more: str) -> subprocess.CompletedProcess[bytes]:
+            words = ("-u", "root:pw", "--endpoints", target.endpoints[0], "import", "--data-dir")
+            command = [sys.executable, "-m", "petcd.cli.etcdctl", *words, server.folder / "data"]
+            env = {**os.environ, "ETCDCTL_API": "2"}
+            return subprocess.run([*command, *more], capture_output=True, env=env, check=False)
+
+        rejected = imported(unprotected)
+        assert rejected.returncode and b"--require-auth=false" in rejected.stderr
+        assert not rejected.stdout
+        assert not imported(unprotected, "--require-auth=false").returncode
+        assert not imported(protected).returncode
 
 
 def nodes_of(node: dict[str, Any]) -> Iterator[tuple[str, str | None]]:

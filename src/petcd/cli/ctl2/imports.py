@@ -14,12 +14,13 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import NamedTuple
 
+from petcd.base.guards import STRICT
 from petcd.base.saved_text import UnreadableText, decode
 from petcd.cli.ctl2.exits import ERROR, SERVER_ERROR, CommandFailed
 from petcd.cli.ctl2.member_import import import_member
 from petcd.cli.ctl2.session import Session
 from petcd.cli.framework.commands import Command
-from petcd.cli.framework.flags import INT, STRING, STRINGS, Flag
+from petcd.cli.framework.flags import BOOL, INT, STRING, STRINGS, Flag
 from petcd.client.v2.errors import KeysError, V2Failure
 from petcd.client.v2.keys import Keys
 
@@ -178,6 +179,13 @@ listed if their values differ.""",
             [],
             "hidden key or directory of the snapshot to import; can be repeated",
             guard=None,
+        ),
+        Flag(
+            "require-auth",
+            BOOL,
+            True,
+            "fail if the member of --data-dir had v2 authentication, and the cluster has none",
+            guard=STRICT,
         ),
         Flag("c", INT, 10, "number of concurrent clients", guard=None),
     ),

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 
 from petcd.base.go_text.json_strings import replace_surrogates
 from petcd.cli.ctl2.exits import ERROR, CommandFailed
-from petcd.cli.ctl2.session import Session
+from petcd.cli.ctl2.session import Session, plain_errors
 from petcd.client.v2.errors import KeysError, V2Failure
 from petcd.client.v2.keys import Keys
 from petcd.server.start.etcd_v2_keys import read_v2_keys
@@ -22,8 +22,8 @@ from petcd.storage.errors import StorageError
 
 _NOT_A_FILE, _NOT_A_DIRECTORY, _EXISTS = 102, 104, 105
 _UNPROTECTED = (
-    "v2 authentication was enabled in the source, but its users and roles are not "
-    "imported. Restrict access to these keys with `etcdctl role`, `user` and `auth`"
+    "the source had v2 authentication, but this cluster has none, so every client could read the "
+    "keys; recreate the users and roles and run `etcdctl auth enable`, or pass --require-auth=false"
 )
 _CONFLICT_CODES = (_NOT_A_FILE, _NOT_A_DIRECTORY, _EXISTS)
 
@@ -76,10 +76,12 @@ def import_member(session: Session, data_dir: str, clients: int) -> None:
         raise CommandFailed(str(error), ERROR) from None
     except OSError as error:
         raise CommandFailed(f"{error.filename}: {error.strerror}", ERROR) from None
+    if found.is_protected and session.flags.boolean("require-auth"):
+        with plain_errors():
+            if not session.auth().is_enabled():
+                raise CommandFailed(_UNPROTECTED, ERROR)
     console = session.console
     console.line(f"starting to import the v2 keys of {data_dir} with {clients} clients")
-    if found.is_protected:
-        console.error_line(_UNPROTECTED)
     keys = list(_unexpired(found.keys, time.time_ns()))
     directories = Import(key for key in keys if key.value is None)
     files = Import(key for key in keys if key.value is not None)

@@ -64,6 +64,9 @@ class Auth:
             raise Refused(reason)
         return response
 
+    def is_enabled(self) -> bool:
+        return json_object(self._ask("GET", "enable").body).get("enabled") is True
+
     def enable(self) -> None:
         self._ask("PUT", "enable")
 
