@@ -5,20 +5,24 @@ import subprocess
 from base64 import b64encode
 from contextlib import closing
 from http.client import HTTPConnection
+from pathlib import Path
 
 import grpc
 import pytest
 
 import petcd
-from petcd.wire.auth import AuthenticateRequest, AuthenticateResponse
+from petcd.wire.auth import AuthenticateRequest, AuthenticateResponse, AuthUserChangePasswordRequest
 from petcd.wire.election import LeaderRequest, LeaderResponse
+from petcd.wire.kv import PutRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
-from testkit.ports import free_port
+from testkit.ports import free_port, free_ports
 from testkit.servers import command_of
 from tests.support.comparison.peers import Stream
+from tests.support.tls.certificates import Authority
 
 USERS = {"root": "secret", "ann": "old"}
 DENIED = "etcdserver: permission denied"
+NO_PROXY = [("grpc.enable_http_proxy", 0)]
 CREATE = WatchRequest(create_request=WatchCreateRequest(key=b"/k"))
 
 
@@ -56,7 +60,7 @@ def open_watch(channel, user):
 
 
 def connect(port):
-    return grpc.insecure_channel(f"127.0.0.1:{port}", [("grpc.enable_http_proxy", 0)])
+    return grpc.insecure_channel(f"127.0.0.1:{port}", NO_PROXY)
 
 
 def test_only_the_watches_of_the_user_with_the_new_password_end(server, root):
@@ -120,3 +124,33 @@ def test_a_watch_through_the_grpc_proxy_ends(server, root):
             assert next(messages).cancel_reason == DENIED
         finally:
             proxy.kill()
+
+
+def test_a_watch_that_a_certificate_has_opened_continues(tmp_path):
+    ca, (port, peer) = Authority(tmp_path), free_ports(2)
+    own, user = ca.sign("member"), ca.sign("root")
+    (tmp_path / "password").write_text("s3cret-1")
+    files = (Path(path).read_bytes() for path in (ca.ca, user.key, user.cert))
+    credentials = grpc.ssl_channel_credentials(*files)
+    with (
+        petcd.Server(
+            data_dir=tmp_path / "data",
+            listen_client_urls=f"https://127.0.0.1:{port}",
+            listen_peer_urls=f"http://127.0.0.1:{peer}",
+            cert_file=own.cert,
+            key_file=own.key,
+            trusted_ca_file=ca.ca,
+            client_cert_auth=True,
+            initial_root_password_file=tmp_path / "password",
+            bcrypt_cost=4,
+        ),
+        grpc.secure_channel(f"127.0.0.1:{port}", credentials, NO_PROXY) as channel,
+    ):
+        stream = Stream(channel, "/etcdserverpb.Watch/Watch", WatchResponse, timeout=60)
+        stream.send(CREATE)
+        messages = iter(stream)
+        assert next(messages).created
+        change = AuthUserChangePasswordRequest(name="root", password="new")
+        channel.unary_unary("/etcdserverpb.Auth/UserChangePassword")(change.encode())
+        channel.unary_unary("/etcdserverpb.KV/Put")(PutRequest(key=b"/k").encode())
+        assert next(messages).events
