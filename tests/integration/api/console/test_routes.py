@@ -100,7 +100,8 @@ def test_cross_origin_requests_are_rejected(petcd_server: petcd.Server) -> None:
         answer, data = ask(petcd_server, "POST", "/console/api/children", WHOLE, origin=origin)
         assert answer.status == 403 and b"cross-origin" in data
     stranger = {"host": "evil.example:2379", "origin": "http://evil.example:2379"}
-    answer, data = ask(petcd_server, "POST", "/console/api/children", WHOLE, **stranger)
+    assert ask(petcd_server, "POST", "/console/api/children", WHOLE, **stranger)[0].status == 403
+    answer, data = ask(petcd_server, "POST", "/console/api/children", WHOLE, host=stranger["host"])
     assert answer.status == 421 and b"to --host-whitelist" in data
     own = f"http://127.0.0.1:{petcd_server.port}"
     answer, _ = ask(petcd_server, "POST", "/console/api/children", WHOLE, origin=own)
