@@ -413,6 +413,8 @@ class Caller:
     """ann, who may read everything but is not root, at a member of this store."""
 
     identity = Identity("ann", 0)
+    head = SimpleNamespace(first=lambda name: None)  # a certificate, so no token
+    has_ended = False
 
     def __init__(self, world: World) -> None:
         users = self.users = AuthStore(MemoryBackend(), str.encode)
