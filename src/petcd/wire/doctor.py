@@ -193,11 +193,11 @@ class ConditionFacts(Message):
 class MemberFacts(Message):
     """What one member reveals about itself. A field is absent or zero if it is unknown.
 
-    ``is_complete`` is false for etcd and petcd 0.1.0, which report neither ``has_auth``, nor
+    ``is_complete`` is false for etcd, which reports neither ``has_auth``, nor
     ``backup``, nor all of their ``certificates``. ``membership_waiting`` is a leader's reason for
     postponing an automatic membership change. ``invalid_settings`` names the protective flags that
     have a mistake. Only a member that is ready has a ``status``. ``quota_full_in_s`` estimates the
-    time until the database reaches its quota. ``has_conditions`` is true from petcd 0.5.0 on.
+    time until the database reaches its quota. ``has_conditions`` is true for petcd.
     ``shared`` has the settings that should be equal on all members.
     """
 

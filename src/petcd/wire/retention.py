@@ -21,7 +21,7 @@ class HistoryReport(Message):
 
     ``v2_bytes`` estimates the history after ``compact_revision`` that v2 requests wrote.
     ``has_retention`` is true if an operator has set the member's retention. ``disk_quota_bytes``
-    is the size of the data that fills the member's disk, and 0 before petcd 0.6.0.
+    is the size of the data that fills the member's disk.
     """
 
     member_id: int = field(1, UINT64)

@@ -77,7 +77,7 @@ class Report(NamedTuple):
 
     Attributes:
         is_empty: The member has checked its data directory, and has never been in a cluster.
-        is_ready: The member serves clients. Also set for etcd and older petcd, which do not report.
+        is_ready: The member serves clients. Also set for etcd, which does not report.
         member_id: The ID with which the member runs Raft, or 0 if Raft has not started.
         candidate: Set if the member is empty and has --bootstrap-expect.
         sees: The result of the member's latest `nonces_seen`.
@@ -87,10 +87,10 @@ class Report(NamedTuple):
         acknowledged: On a leader, the last log index that the requester's ID has acknowledged.
         last_term: The term of the member's last log entry. On a leader, this is the current term.
         is_provisional: The member was forced, and has accepted no write since. None if unknown.
-        last_write: The term and index of the member's last write. Empty before petcd 0.5.0.
+        last_write: The term and index of the member's last write.
         has_writes: False if the member is known to hold no client's write.
-        process_id: Identifies the member's process. Empty for petcd 0.3.0.
-        voters: The IDs of the voters in the member list. Empty for petcd 0.3.0.
+        process_id: Identifies the member's process.
+        voters: The IDs of the voters in the member list.
     """
 
     is_empty: bool = False
@@ -351,7 +351,7 @@ def rollback_witnesses(stored: Stored, reports: Sequence[Report]) -> list[Report
 def may_confirm(stored: Stored, report: Report) -> bool:
     """Whether the member that sent `report` serves clients in the cluster of the stored data.
 
-    etcd and older petcd qualify without a report, so the caller must check their cluster ID.
+    etcd members qualify without a report, so the caller must check their cluster ID.
     """
     return report.is_ready and (_is_ours(stored, report) or not report.cluster_id)
 
@@ -364,7 +364,7 @@ def reported_removal(
     A provisional recovery does not count if it lacks a write of this member, or while this member
     (`is_ready`) or a peer serves clients.
 
-    etcd and petcd before 0.5.0 act on a forgotten force flag, so their reports are in doubt. Such
+    etcd members act on a forgotten force flag, so their reports are in doubt. Such
     a report counts while no member serves clients, or if the voters that have not reported the
     removal are no quorum.
     """

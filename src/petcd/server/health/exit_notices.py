@@ -1,7 +1,7 @@
 """A member that exits or cannot start tells its peers why, since nobody can ask it afterwards.
 
 A notice only selects the finding and the advice for a member that does not respond. No member acts
-on it. Its lines are the `Fault`, the sender's peer URLs, and the error, which petcd 0.4.0 ignores.
+on it. Its lines are the `Fault`, the sender's peer URLs, and the error.
 """
 
 import asyncio
