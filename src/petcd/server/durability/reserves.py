@@ -1,7 +1,8 @@
 """Keeps the reserves of the database and the WAL complete, and tells when the disk is full.
 
 `petcd.storage.reserve` explains the reserves, and `petcd.server.space_quota` what a full disk means
-for the cluster.
+for the cluster. While the data grows, a disk also counts as full if it lacks a margin of at most
+64 MiB or 5% of the disk. It stays full until the reserve and the margin fit again.
 """
 
 from functools import partial
