@@ -197,7 +197,7 @@ def test_help_and_version_exit_with_zero():
     done = subprocess.run([*COMMAND, "--version"], capture_output=True, text=True, check=True)
     lines = done.stdout.splitlines()
     assert lines[0].startswith("etcd Version: 3.5.")
-    assert lines[1].startswith("petcd Version: ")
+    assert lines[1].startswith("petcd: ") and done.stdout.lower().count("etcd version") == 1
 
 
 @pytest.mark.parametrize(

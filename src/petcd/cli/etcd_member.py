@@ -77,11 +77,11 @@ VOLUME_POLL_S = 0.5
 
 def version_text() -> str:
     """Return the --version output. The first line has etcd's format, because tools parse it. The
-    other lines describe petcd."""
+    other lines describe petcd, and none of them contains "etcd Version"."""
     machine = platform.machine().replace("x86_64", "amd64").replace("aarch64", "arm64")
     return (
         f"etcd Version: {ETCD_VERSION}\n"
-        f"petcd Version: {PETCD_VERSION}\n"
+        f"petcd: {PETCD_VERSION}\n"
         f"Python Version: {platform.python_version()}\n"
         f"OS/Arch: {platform.system().lower()}/{machine}\n"
         f"Modules: {modules_text()}\n"

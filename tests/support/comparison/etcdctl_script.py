@@ -278,8 +278,6 @@ LEASE = [
     Step("lease keep-alive --once {L1} -w fields"),
     Step("lease keep-alive --once {L1} -w protobuf"),
     Step("lease keep-alive --once 1234"),
-    Step("lease keep-alive 1234"),
-    Step("lease keep-alive 1234 -w json"),
     Step("lease keep-alive {L1}", kind=FOLLOW, lines=1),
     Step("lease keep-alive"),
     Step("lease keep-alive zz"),

@@ -1,5 +1,7 @@
 """`etcdctl lease grant`, `revoke`, `timetolive`, `list` and `keep-alive`."""
 
+import time
+
 from petcd.base.go_text.numbers import NumberFault, parse_int
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, CommandError
 from petcd.cli.ctl.output.simple_format import lease_text
@@ -71,7 +73,6 @@ def run_time_to_live(session: Session) -> None:
             request,
             LeaseTimeToLiveResponse,
             repeatable=True,
-            timed=False,
         )
     except ClientError as error:
         raise CommandError(BAD_CONNECTION, str(error)) from None
@@ -85,7 +86,6 @@ def run_list(session: Session) -> None:
             LeaseLeasesRequest(),
             LeaseLeasesResponse,
             repeatable=True,
-            timed=False,
         )
     except ClientError as error:
         raise CommandError(BAD_CONNECTION, str(error)) from None
@@ -99,7 +99,7 @@ def run_keep_alive(session: Session) -> None:
     printer = session.printer
     if session.flags.boolean("once"):
         try:
-            response = renew_once(session.channel, lease_id)
+            response = renew_once(session.channel, lease_id, time.monotonic() + session.timeout_s)
         except ClientError as error:
             raise CommandError(BAD_CONNECTION, str(error)) from None
         printer.keep_alive(response)
@@ -109,6 +109,8 @@ def run_keep_alive(session: Session) -> None:
         session.console.flush()
     if printer.name == "simple":
         session.console.line(f"lease {lease_text(lease_id)} expired or revoked.")
+    # etcd's etcdctl exits with 0, so a supervisor would not notice that the keys are gone.
+    raise CommandError(ERROR, f"lease {lease_text(lease_id)} is no longer kept alive")
 
 
 GRANT = Command(

@@ -1,7 +1,4 @@
-"""`etcdctl role add`, `delete`, `get`, `list`, `grant-permission` and `revoke-permission`.
-
-As in etcd's etcdctl, these commands ignore `--command-timeout` and wait indefinitely.
-"""
+"""`etcdctl role add`, `delete`, `get`, `list`, `grant-permission` and `revoke-permission`."""
 
 import os
 
@@ -54,23 +51,21 @@ def _name(session: Session, command: str) -> str:
 def run_add(session: Session) -> None:
     name = _name(session, "add")
     request = AuthRoleAddRequest(name=name)
-    response = session.call(methods.ROLE_ADD, request, AuthRoleAddResponse, timed=False)
+    response = session.call(methods.ROLE_ADD, request, AuthRoleAddResponse)
     session.printer.access_changed(f"Role {name} created", response)
 
 
 def run_delete(session: Session) -> None:
     name = _name(session, "delete")
     request = AuthRoleDeleteRequest(role=name)
-    response = session.call(methods.ROLE_DELETE, request, AuthRoleDeleteResponse, timed=False)
+    response = session.call(methods.ROLE_DELETE, request, AuthRoleDeleteResponse)
     session.printer.access_changed(f"Role {name} deleted", response)
 
 
 def role_get(session: Session, name: str) -> AuthRoleGetResponse:
     """Return a role's permissions. Raises ClientError."""
     request = AuthRoleGetRequest(role=name)
-    return session.call(
-        methods.ROLE_GET, request, AuthRoleGetResponse, repeatable=True, timed=False
-    )
+    return session.call(methods.ROLE_GET, request, AuthRoleGetResponse, repeatable=True)
 
 
 def run_get(session: Session) -> None:
@@ -87,7 +82,6 @@ def run_list(session: Session) -> None:
         AuthRoleListRequest(),
         AuthRoleListResponse,
         repeatable=True,
-        timed=False,
     )
     session.printer.role_list(response)
 
@@ -114,7 +108,6 @@ def run_grant_permission(session: Session) -> None:
         methods.ROLE_GRANT_PERMISSION,
         AuthRoleGrantPermissionRequest(name=name, perm=permission),
         AuthRoleGrantPermissionResponse,
-        timed=False,
     )
     session.printer.access_changed(f"Role {name} updated", response)
     if wider := next((each for each in held if _is_wider(each, permission)), None):
@@ -160,7 +153,6 @@ def _revoke(
         methods.ROLE_REVOKE_PERMISSION,
         AuthRoleRevokePermissionRequest(role=name, key=key, range_end=end),
         AuthRoleRevokePermissionResponse,
-        timed=False,
     )
 
 

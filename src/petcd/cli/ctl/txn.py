@@ -60,7 +60,7 @@ def run(session: Session) -> None:
     prompt("failure requests (get, put, del):")
     failure = read_block(source, parse_request, is_last=True)
     request = TxnRequest(compare=compares, success=success, failure=failure)
-    response = session.call(methods.TXN, request, TxnResponse, timed=False)
+    response = session.call(methods.TXN, request, TxnResponse)
     session.printer.txn(response)
 
 

@@ -1,7 +1,4 @@
-"""`etcdctl user add`, `delete`, `get`, `list`, `passwd`, `grant-role` and `revoke-role`.
-
-As in etcd's etcdctl, these commands ignore `--command-timeout` and wait indefinitely.
-"""
+"""`etcdctl user add`, `delete`, `get`, `list`, `passwd`, `grant-role` and `revoke-role`."""
 
 from petcd.base.guards import LENIENT, LENIENT_SECRET
 from petcd.base.placeholders import PLACEHOLDER, is_placeholder
@@ -58,7 +55,7 @@ def run_add(session: Session) -> None:
         password=password,
         options=UserAddOptions(no_password=session.flags.boolean("no-password")),
     )
-    response = session.call(methods.USER_ADD, request, AuthUserAddResponse, timed=False)
+    response = session.call(methods.USER_ADD, request, AuthUserAddResponse)
     session.printer.access_changed(f"User {name} created", response)
 
 
@@ -105,25 +102,21 @@ def run_passwd(session: Session) -> None:
     name = _name(session, "passwd")
     request = AuthUserChangePasswordRequest(name=name, password=_new_password(session, name))
     _check_password(session, request.password)
-    response = session.call(
-        methods.USER_CHANGE_PASSWORD, request, AuthUserChangePasswordResponse, timed=False
-    )
+    response = session.call(methods.USER_CHANGE_PASSWORD, request, AuthUserChangePasswordResponse)
     session.printer.access_changed("Password updated", response)
 
 
 def run_delete(session: Session) -> None:
     name = _name(session, "delete")
     request = AuthUserDeleteRequest(name=name)
-    response = session.call(methods.USER_DELETE, request, AuthUserDeleteResponse, timed=False)
+    response = session.call(methods.USER_DELETE, request, AuthUserDeleteResponse)
     session.printer.access_changed(f"User {name} deleted", response)
 
 
 def run_get(session: Session) -> None:
     name = _name(session, "get")
     request = AuthUserGetRequest(name=name)
-    response = session.call(
-        methods.USER_GET, request, AuthUserGetResponse, repeatable=True, timed=False
-    )
+    response = session.call(methods.USER_GET, request, AuthUserGetResponse, repeatable=True)
     if not session.flags.boolean("detail"):
         session.printer.user_get(name, response)
         return
@@ -141,7 +134,6 @@ def run_list(session: Session) -> None:
         AuthUserListRequest(),
         AuthUserListResponse,
         repeatable=True,
-        timed=False,
     )
     session.printer.user_list(response)
 
@@ -159,18 +151,14 @@ def _user_and_role(session: Session, command: str) -> tuple[str, str]:
 def run_grant_role(session: Session) -> None:
     user, role = _user_and_role(session, "grant command")
     request = AuthUserGrantRoleRequest(user=user, role=role)
-    response = session.call(
-        methods.USER_GRANT_ROLE, request, AuthUserGrantRoleResponse, timed=False
-    )
+    response = session.call(methods.USER_GRANT_ROLE, request, AuthUserGrantRoleResponse)
     session.printer.access_changed(f"Role {role} is granted to user {user}", response)
 
 
 def run_revoke_role(session: Session) -> None:
     user, role = _user_and_role(session, "revoke-role")
     request = AuthUserRevokeRoleRequest(name=user, role=role)
-    response = session.call(
-        methods.USER_REVOKE_ROLE, request, AuthUserRevokeRoleResponse, timed=False
-    )
+    response = session.call(methods.USER_REVOKE_ROLE, request, AuthUserRevokeRoleResponse)
     session.printer.access_changed(f"Role {role} is revoked from user {user}", response)
 
 

@@ -9,6 +9,7 @@ The file can contain passwords, so no message quotes its text or an error of the
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from fractions import Fraction
 from typing import Any
 
 import yaml
@@ -31,10 +32,12 @@ _BOOLEANS = {
     **dict.fromkeys(("y", "yes", "on", "true"), "true"),
     **dict.fromkeys(("n", "no", "off", "false"), "false"),
 }
-_TRAILING_BLANKS = re.compile(r"[ \t]+$", re.MULTILINE)
+# Helm and jq print a whole number as 8.589934592e+09, and Ansible as 100.0.
+_FLOAT = re.compile(r"[+-]?[0-9]{1,30}(\.[0-9]{0,30})?([eE][+-]?[0-9]{1,2})?")
 _ANCHORED_KEY = re.compile(r"^([A-Za-z0-9_.-]+):[ \t\r\n]+&", re.MULTILINE)
 # An explicit tag, such as `!!int`, raises the error of Python's conversion.
 _YAML_ERRORS = (yaml.YAMLError, ValueError, LookupError, AttributeError, RecursionError)
+_NUMBERS = (Kind.INT, Kind.UINT, Kind.DURATION, Kind.PERIOD)
 _ABSENT = sentinel("_ABSENT")
 _PATHS: dict[KeyPath, Flag] = {
     # A flag's current name comes after its name in etcd 3.5, and so overrides that name.
@@ -50,8 +53,16 @@ class _Mapping(dict[str, Any]):
     replaced: list[tuple[str, Any]]
 
 
-class _StringLoader(yaml.SafeLoader):
-    """A YAML loader that reads every scalar except null as a string."""
+class _StringLoader(yaml.composer.Composer, yaml.CSafeLoader):
+    """A YAML loader that reads every scalar except null as a string.
+
+    libyaml accepts the same syntax as Go's parser, such as tabs between tokens. The composer is the
+    Python one, because deeply nested input would overflow the C stack.
+    """
+
+    def __init__(self, text: str) -> None:
+        yaml.CSafeLoader.__init__(self, text)
+        yaml.composer.Composer.__init__(self)
 
     yaml_implicit_resolvers = {  # noqa: RUF012  (as the base class has it)
         first: [(tag, pattern) for tag, pattern in resolvers if tag.endswith((":null", ":merge"))]
@@ -77,8 +88,13 @@ def read_file(path: str) -> tuple[Settings, list[str]]:
     A duration without a unit is in nanoseconds. As in etcd, a file may set listen-client-urls
     without advertise-client-urls, although a command line may not. Raises ConfigError.
     """
-    document = _document(path)
+    document, *ignored = _documents(_read_text(path), path)
     settings, notes = Settings(), [] if document else [f"{path} contains no settings"]
+    for keys, _ in (entry for each in ignored for entry in _entries(each)):
+        text = f"{path} has settings after `---`, which are ignored; remove that line"
+        notes.append(text)
+        if keys in _PATHS:
+            settings.note_mistake(_PATHS[keys], text)
     for keys, flag in _PATHS.items():
         value, source = _lookup(document, keys), f"{'.'.join(keys)} in {path}"
         if value is None:
@@ -102,7 +118,7 @@ def read_file(path: str) -> tuple[Settings, list[str]]:
 
 def parse_values(text: str, path: str) -> dict[str, Any]:
     """Parse a configuration file for a tool that compares or edits it. Raises ConfigError."""
-    return {key: typed(value, (key,)) for key, value in _parse(text, path).items()}
+    return {key: typed(value, (key,)) for key, value in _documents(text, path)[0].items()}
 
 
 def unknown_keys(text: str, path: str) -> list[tuple[KeyPath, Flag | None]]:
@@ -111,7 +127,7 @@ def unknown_keys(text: str, path: str) -> list[tuple[KeyPath, Flag | None]]:
     A top-level key that defines an anchor is omitted, because its content counts where it is used.
     Raises ConfigError.
     """
-    document = _parse(text, path)
+    document = _documents(text, path)[0]
     anchors = {key for key in _ANCHORED_KEY.findall(text) if (key,) not in _SECTIONS}
     return [
         (_shown(document, keys, value), _meant(keys)[0])
@@ -138,9 +154,9 @@ def typed(value: Any, keys: KeyPath) -> Any:
     return int(text) if is_number and re.fullmatch("0|-?[1-9][0-9]{0,19}", text) else text
 
 
-def without_trailing_blanks(text: str) -> str:
-    """Remove the spaces and tabs at the end of each line, because YAML rejects such tabs."""
-    return _TRAILING_BLANKS.sub("", text)
+def root_node(text: str) -> Any:
+    """Return the syntax tree of a file that `parse_values` accepts."""
+    return next(yaml.compose_all(text, _StringLoader))
 
 
 def salvage_file(path: str, flags: Iterable[Flag], settings: Settings) -> None:
@@ -209,31 +225,28 @@ def _meant(keys: KeyPath) -> tuple[Flag | None, KeyPath]:
     return None, keys
 
 
-def _document(path: str) -> dict[str, Any]:
+def _read_text(path: str) -> str:
     try:
         with open(path, "rb") as file:
-            text = decode(file.read())
+            return decode(file.read())
     except OSError as error:
         raise UnavailableFile(f"open {path}: {(error.strerror or str(error)).lower()}") from None
     except UnreadableText as error:
         raise ConfigError(f"{path}: {error}") from None
-    return _parse(text, path)
 
 
-def _parse(text: str, path: str) -> dict[str, Any]:
-    text = without_trailing_blanks(text)
+def _documents(text: str, path: str) -> list[dict[str, Any]]:
+    """Return at least one document. As in etcd, only the first one has an effect."""
     try:
-        document = yaml.load(text, _StringLoader)
+        loaded = list(yaml.load_all(text, _StringLoader))
     except _YAML_ERRORS as error:
         raise ConfigError(
             f"{path}: invalid YAML{_position(error, text)}; use one document of KEY: VALUE lines, "
-            f"indent with spaces, and quote values with special characters"
+            "indent with spaces, and quote values with special characters"
         ) from None
-    if document is None:
-        return {}
-    if not isinstance(document, dict):
+    if not all(isinstance(each, dict | None) for each in loaded):
         raise ConfigError(f"{path}: expected a mapping of flag names to values at the top level")
-    return document
+    return [each or {} for each in loaded] or [{}]
 
 
 def _position(error: Exception, text: str) -> str:
@@ -242,7 +255,7 @@ def _position(error: Exception, text: str) -> str:
     if isinstance(error, yaml.MarkedYAMLError):
         lines = {mark.line for mark in (error.context_mark, error.problem_mark) if mark}
     elif isinstance(error, yaml.reader.ReaderError):
-        lines = {text.count("\n", 0, error.position)}
+        lines = {text.encode().count(b"\n", 0, error.position)}
     return " in " + " to ".join(f"line {line + 1}" for line in sorted(lines)) if lines else ""
 
 
@@ -275,6 +288,9 @@ def _text(flag: Flag, value: Any) -> str:
     text = str(value)
     if flag.kind is Kind.BOOL:
         return _BOOLEANS.get(text.lower(), text)
+    if flag.kind in _NUMBERS and _FLOAT.fullmatch(text) and not is_digits(text.lstrip("+-")):
+        number = Fraction(text)
+        text = str(number) if number.is_integer() else text
     if flag.kind in (Kind.DURATION, Kind.PERIOD) and is_digits(text.lstrip("+-")):
         return f"{text}ns"
     return text

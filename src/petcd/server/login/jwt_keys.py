@@ -106,5 +106,7 @@ def _validated(keys: JwtKeys, path: str) -> JwtKeys:
 
 
 def _bound(key: Any, method: str) -> Any:
-    """Bind a key to its signing method."""
+    """Bind a key to its signing method. As in etcd, a shared secret may look like a PEM key."""
+    if isinstance(key, bytes):
+        return jwt.Key.from_secret(key, method)
     return None if key is None else jwt.Key.load(key, method)

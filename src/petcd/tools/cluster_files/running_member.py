@@ -137,6 +137,6 @@ def _version_of_unit(exec_start: str, program: str, owner: Owner | None) -> str:
     if os.path.basename(path) == "etcd":
         with suppress(InstallError, OSError):
             output = host_system.run(path, "--version", owner=owner)
-            if version := re.search(r"(?m)^petcd Version: (\S+)", output):
+            if version := re.search(r"(?m)^petcd(?: Version)?: (\S+)", output):
                 return version[1]
     return ""

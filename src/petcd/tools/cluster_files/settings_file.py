@@ -13,7 +13,7 @@ import yaml
 from petcd.base.go_text.redaction import redact_urls
 from petcd.base.near_names import nearest
 from petcd.base.saved_text import decode
-from petcd.server.config.config_file import parse_values, typed, without_trailing_blanks
+from petcd.server.config.config_file import parse_values, root_node, typed
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 
@@ -42,8 +42,7 @@ class SettingsFile:
             return
         lines = self.text.removesuffix("\n").split("\n")
         first = end = len(lines)
-        root: Any = yaml.compose(without_trailing_blanks(self.text), yaml.SafeLoader)
-        for name, node in root.value:
+        for name, node in root_node(self.text).value:
             if name.value == key:
                 first, end = name.start_mark.line, _last_line(node) + 1
         wanted = {**self.values, key: value}

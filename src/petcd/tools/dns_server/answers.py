@@ -15,7 +15,8 @@ not resolved, and the answer ends with that CNAME.
 
 Whether a name is an alias does not depend on the query type, because a name with a CNAME record may
 have no other records (RFC 2181, section 10.1). The one exception follows CoreDNS: SRV, MX and PTR
-queries for a SkyDNS alias get records of those types, which no other name could provide.
+queries for a SkyDNS alias get records of those types, which no other name could provide. So does
+a TXT query, if the alias has a text of its own.
 
 An answer has all matching records, in key order. `ordering` and `encoding` choose those that one
 response contains.
@@ -225,6 +226,10 @@ class Answers:
         chain: list[ResourceRecord] = []
         seen = {labels_of(name)}
         while aliases := self._aliases(name, found):
+            texts = [each for each in found if each.value is not None]  # An alias has no address.
+            if kind == TXT and texts and not aliases[0].is_registered:
+                found = texts
+                break
             host = aliases[0].host
             if host is None or self._zone_of(host) is None:  # The client's resolver follows it.
                 return Answer(chain=chain, records=_cnames(name, aliases))

@@ -15,7 +15,7 @@ import re
 import zlib
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final
 
@@ -241,9 +241,9 @@ def _shown(value: object) -> str:
 
 
 def of_skydns(prefix: str, pair: KeyValue[Any]) -> list[Record]:
-    """Convert a key in the SkyDNS layout to its DNS record. Raises BadRecord.
+    """Convert a key in the SkyDNS layout to the records of its host and its text. Raises BadRecord.
 
-    The record's name is the key's path in reverse: `PREFIX/local/skydns/web` becomes
+    Their name is the key's path in reverse: `PREFIX/local/skydns/web` becomes
     web.skydns.local.
     """
     path = [part for part in pair.key.removeprefix(prefix).split("/") if part]
@@ -255,11 +255,7 @@ def of_skydns(prefix: str, pair: KeyValue[Any]) -> list[Record]:
     host, text = _string(fields, "host"), _string(fields, "text")
     ttl_s = _number(fields, "ttl", 2**31 - 1) or TTL_S
     value = address_of(host)
-    to = None
-    if value is None and text:
-        value = text_of(text)
-    elif value is None and host:
-        to = name_of(host)
+    to = name_of(host) if host and value is None else None
     stripped = _number(fields, "targetstrip", 127)
     record = Record(
         key=pair.key,
@@ -274,7 +270,10 @@ def of_skydns(prefix: str, pair: KeyValue[Any]) -> list[Record]:
         group=_string(fields, "group"),
         is_mail=fields.get("mail") is True,
     )
-    return [record]
+    if not text:
+        return [record]
+    text_record = replace(record, value=text_of(text), host=None)
+    return [record, text_record] if host else [text_record]
 
 
 def _shortened(label: str) -> str:

@@ -114,6 +114,12 @@ ODD = [
 ]
 
 
+def test_a_shared_secret_may_be_a_pem_file(files):
+    auth = load_config([f"--auth-token=jwt,sign-method=HS256,priv-key={files / 'rsa'}"], {}).auth
+    token = _hmac_signed({"alg": "HS256"}, b'{"a": 1}', (files / "rsa").read_bytes())
+    assert jwt.decode(token, read_keys(auth.jwt).public, ["HS256"]) == {"a": 1}
+
+
 def test_any_token_yields_a_user_or_is_invalid(files):
     """Claims of all kinds, signed, and tokens with a few characters changed."""
     seed = int(os.environ.get("PETCD_SEED", "1"))

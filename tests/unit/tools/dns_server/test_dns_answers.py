@@ -276,6 +276,23 @@ def test_the_root_may_be_a_zone() -> None:
     assert lines(answer.zone) == [". 30 SOA ns.dns. hostmaster. 1 7200 1800 86400 30"]
 
 
+def test_a_key_with_a_host_and_a_text_gives_both_records() -> None:
+    answers = skydns(
+        lb={"host": "192.0.2.1", "text": "of lb"},
+        shop={"host": "lb.skydns.local", "port": 80, "mail": True, "text": "of shop"},
+    )
+    for name, kind, wanted in (
+        ("lb", "A", "192.0.2.1"),
+        ("lb", "TXT", '"of lb"'),
+        ("shop", "A", "192.0.2.1"),
+        ("shop", "TXT", '"of shop"'),
+        ("shop", "SRV", "80 lb.skydns.local."),
+        ("shop", "MX", "lb.skydns.local."),
+    ):
+        [[found]] = ask(answers, f"{name}.skydns.local", kind).records[-1:]
+        assert str(found).endswith(wanted), (name, kind)
+
+
 def test_long_texts_are_several_strings() -> None:
     [text] = ask(skydns(a={"text": "0" * 600}), "a.skydns.local", "TXT").records
     assert [len(each) for each in text[0].strings] == [255, 255, 90]
