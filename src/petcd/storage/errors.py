@@ -114,6 +114,13 @@ class CopyFailed(StorageError):
         self.why = why
 
 
+class ReadInterrupted(StorageError):
+    """The member started, or its database was replaced, while an offline tool was reading it."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(f"the member reopened {path} while it was being read; rerun the command")
+
+
 class BackendBusy(StorageError):
     """The operation needs exclusive access to the database, but the database is in use."""
 

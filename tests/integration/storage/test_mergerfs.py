@@ -11,8 +11,8 @@ import pytest
 from petcd.base.output_file import OutputFile
 from petcd.server.start.directory_watch import find_loss
 from petcd.storage.directory_lock import DirectoryLock
-from petcd.storage.errors import DataDirLocked
-from petcd.storage.lmdb.reader import LmdbReader, ReadInterrupted
+from petcd.storage.errors import DataDirLocked, ReadInterrupted
+from petcd.storage.lmdb.reader import LmdbReader
 from testkit.polling import wait_until
 from tests.support.harness.external_tools import require_tool
 from tests.support.members.member_files import PLACES, Files, replace_with_copy

@@ -7,7 +7,6 @@ from contextlib import closing
 
 from petcd.base.go_text.units import format_size
 from petcd.base.guards import STRICT
-from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, INTERRUPTED, CommandError
 from petcd.cli.ctl.output.bar import BYTES, Bar
 from petcd.cli.ctl.output.printers import SnapshotStatus, load_printer
@@ -22,16 +21,17 @@ from petcd.client.errors import CONTEXT_DEADLINE, ClientError, DeadlineExceeded
 from petcd.client.snapshot_file import SnapshotCorrupt, SnapshotFile
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, default_config
-from petcd.server.start.offline_replay import entries_missing_from
+from petcd.server.start.offline_replay import open_database
+from petcd.server.start.opening import DataUnusable
 from petcd.server.start.restore import RestoreRejected, restore
 from petcd.storage.bbolt.page import BoltCorrupt
 from petcd.storage.errors import StorageError
 from petcd.storage.lmdb.pages import is_lmdb
-from petcd.storage.snapshots.database_copy import read_database_copy
 from petcd.storage.snapshots.file import (
     DigestMissing,
     Status,
     check_digest,
+    exported_buckets,
     has_digest,
     is_bare_database,
     read_status,
@@ -131,32 +131,33 @@ def run_status(session: Session) -> None:
     printer = load_printer(session.flags.string("write-out"), session.console, False)
     path = session.args[0]
     try:
-        status = _verified_status(path, session.console)
+        status = _verified_status(path, session)
     except DigestMissing:
         text = "snapshot is truncated or has trailing data: it does not end in a sha256 checksum"
         raise CommandError(ERROR, text) from None
     except BoltCorrupt as error:
         raise CommandError(ERROR, error.why) from None
-    except StorageError as error:
+    except (DataUnusable, StorageError) as error:
         raise CommandError(ERROR, str(error)) from None
     except OSError as error:
         raise CommandError(ERROR, _os_text("stat", path, error)) from None
     printer.snapshot_status(SnapshotStatus(**status._asdict()))
 
 
-def _verified_status(path: str, console: Console) -> Status:
+def _verified_status(path: str, session: Session) -> Status:
     """Return the status of a snapshot or database file.
 
     If the file ends with a SHA-256 checksum, also verify that checksum.
     """
     size = os.path.getsize(path)
     if is_lmdb(path):
-        with read_database_copy(path) as buckets:
-            status = status_of_buckets(buckets, size)
+        allows_loss = session.flags.boolean(ALLOW_MISSING_WRITES.name)
+        with open_database(path, allows_loss=allows_loss) as rows:
+            status = status_of_buckets(exported_buckets(rows), size)
     else:
         status = read_status(path)
     if is_bare_database(size):
-        console.error_line(
+        session.console.error_line(
             f"Warning: {path} has no sha256 checksum, so only its structure was verified; "
             "restoring it requires --skip-hash-check"
         )
@@ -188,11 +189,16 @@ def run_restore(session: Session) -> None:
     log("info", CALLER, "restoring snapshot", fields)
     try:
         identity, members = restore(
-            path, config, flags.boolean("skip-hash-check"), bump, flags.boolean("require-auth")
+            path,
+            config,
+            flags.boolean("skip-hash-check"),
+            bump,
+            flags.boolean("require-auth"),
+            allows_loss=flags.boolean(ALLOW_MISSING_WRITES.name),
         )
     except BoltCorrupt as error:
         raise CommandError(ERROR, error.why) from None
-    except (ConfigError, RestoreRejected, StorageError) as error:
+    except (ConfigError, DataUnusable, RestoreRejected, StorageError) as error:
         raise CommandError(ERROR, str(error)) from None
     except OSError as error:
         raise CommandError(ERROR, _os_text("open", path, error)) from None
@@ -205,11 +211,11 @@ def run_restore(session: Session) -> None:
         }
         log("info", CALLER, "added member", added)
     log("info", CALLER, "restored snapshot", fields)
-    # Applying these entries would make this member differ from one restored from a copy of `path`.
-    if missing := entries_missing_from(path):
+    if not bump:  # Members that etcd's etcdutl has restored must get the same revisions.
         session.console.error_line(
-            f"Warning: {path} lacks the last {missing} entries of its member's WAL; to keep them, "
-            "restore from a file saved with `etcdutl snapshot save FILE --data-dir DIR` instead"
+            "The restored cluster will reuse any revisions after the snapshot, so watches and "
+            "caches of the old cluster can miss changes. To avoid that, restore all members with "
+            "--bump-revision 1000000000 --mark-compacted"
         )
 
 
@@ -230,6 +236,9 @@ def _os_text(doing: str, path: str, error: OSError) -> str:
     return f"{doing} {error.filename or path}: {(error.strerror or str(error)).lower()}"
 
 
+ALLOW_MISSING_WRITES = Flag(
+    "allow-missing-writes", BOOL, False, "accept a database file without its WAL", guard=None
+)
 SAVE = Command(
     "save <filename>",
     run_save,
@@ -257,6 +266,7 @@ revision, the number of keys in all buckets, and the size.""",
             "verify a snapshot and print its summary as a table",
         ),
     ),
+    (ALLOW_MISSING_WRITES,),
 )
 CLUSTER_FLAGS = (
     Flag("data-dir", STRING, "", "data directory to create", guard=None),
@@ -296,6 +306,7 @@ RESTORE_FLAGS = (
         "skip the SHA-256 check (needed for a db copy)",
         guard=None,
     ),
+    ALLOW_MISSING_WRITES,
     Flag("bump-revision", UINT, 0, "amount to add to the snapshot's revision", guard=None),
     Flag(
         "mark-compacted", BOOL, False, "mark the revisions before the bump as compacted", guard=None
@@ -310,7 +321,7 @@ Creates the data directory for one member of a new cluster. Run this command onc
 with that member's --name and --initial-advertise-peer-urls, and with the same --initial-cluster
 and --initial-cluster-token. Then start the members.
 
---data-dir defaults to <name>.etcd.
+--data-dir defaults to <name>.etcd. A member's database file is restored with the writes in its WAL.
 
 If clients cache data by revision, as Kubernetes does, add these two flags, which must be used
 together: --bump-revision 1000000000 --mark-compacted. They cancel watches on older revisions.

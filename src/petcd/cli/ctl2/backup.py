@@ -12,6 +12,7 @@ from petcd.cli.ctl2.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, Flag, FlagSet
 from petcd.server.start.backup import BackupFailed, BackupPaths, back_up
+from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import PidConflict, StorageError
 
 CHILD = "PETCD_BACKUP_CHILD"
@@ -54,7 +55,7 @@ def make_backup(flags: FlagSet, console: Console) -> str:
         console.flush()
         child = subprocess.run(sys.orig_argv, env={**os.environ, CHILD: "1"}, check=False)
         sys.exit(child.returncode)
-    except (BackupFailed, StorageError) as error:
+    except (BackupFailed, DataUnusable, StorageError) as error:
         return str(error)
     except OSError as error:
         return f"{error.filename}: {error.strerror}" if error.filename else str(error)

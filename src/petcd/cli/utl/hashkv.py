@@ -3,8 +3,9 @@
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.output.printers import load_printer
 from petcd.cli.ctl.session import Session
+from petcd.cli.ctl.snapshot import ALLOW_MISSING_WRITES
 from petcd.cli.framework.commands import Command
-from petcd.cli.framework.flags import INT, Flag
+from petcd.cli.framework.flags import INT, STRING, Flag
 from petcd.cli.utl.verify import reported
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.server.start.offline_checks import hash_file
@@ -15,10 +16,15 @@ def run(session: Session) -> None:
     if len(session.args) != 1:
         raise CommandError(ERROR, f"accepts 1 arg(s), received {len(session.args)}")
     printer = load_printer(session.flags.string("write-out"), session.console, False)
-    path = session.args[0]
+    path, flags = session.args[0], session.flags
     with reported(path):
         try:
-            found = hash_file(path, session.flags.integer("rev"))
+            found = hash_file(
+                path,
+                flags.integer("rev"),
+                flags.string("wal-dir"),
+                allows_loss=flags.boolean(ALLOW_MISSING_WRITES.name),
+            )
         except Compacted:
             raise CommandError(ERROR, "mvcc: required revision has been compacted") from None
         except FutureRevision:
@@ -50,5 +56,13 @@ same hash for a member with the same history.""",
             "last revision to include in the hash; 0 means the latest revision",
             guard=None,
         ),
+        Flag(
+            "wal-dir",
+            STRING,
+            "",
+            "WAL directory of a database file (default: its member's)",
+            guard=None,
+        ),
+        ALLOW_MISSING_WRITES,
     ),
 )

@@ -3,7 +3,7 @@ nothing. It compares the target version with the storage version of a data direc
 
 import os
 import re
-from contextlib import closing
+from contextlib import closing, suppress
 
 from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
@@ -13,8 +13,10 @@ from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.core.cluster.versions import OLDEST, RELEASES, Minor, load_storage_version, major_minor
+from petcd.server.start.offline_replay import apply_log, wal_dir_of
+from petcd.server.start.opening import DataUnusable
 from petcd.storage.datadir import has_etcd_database, stopped_member
-from petcd.storage.errors import NoMemberData, StorageError
+from petcd.storage.errors import NoMemberData, StorageError, WalNotFound
 from petcd.storage.lmdb.backend import LmdbBackend
 
 CALLER = "utl/migrate.py"
@@ -42,7 +44,7 @@ def run(session: Session) -> None:
         current = when_unlocked(session, lambda: _storage_version(data_dir))
     except NoMemberData:
         raise CommandError(ERROR, f"no member data found in {data_dir}") from None
-    except StorageError as error:
+    except (DataUnusable, StorageError) as error:
         raise CommandError(ERROR, str(error)) from None
     if wanted != current:
         raise CommandError(
@@ -57,6 +59,8 @@ def run(session: Session) -> None:
 
 def _storage_version(data_dir: str) -> Minor:
     with stopped_member(data_dir) as directory, closing(LmdbBackend(directory.db_path)) as backend:
+        with suppress(WalNotFound):  # This command has no --wal-dir, as in etcd.
+            apply_log(backend, wal_dir_of(directory))
         return major_minor(load_storage_version(backend)) or OLDEST
 
 

@@ -6,8 +6,9 @@
     WAL after the applied index --> entries, membership entries emptied -------------+--> backup
 
 The backup contains every write that was acknowledged before it began: writes that are not in the
-database yet are in the WAL entries. The backup has a new member ID and cluster ID, so a server
-started on it cannot be mistaken for a member of the old cluster.
+database yet are in the WAL entries, all of which count as committed (see `offline_replay`). The
+backup has a new member ID and cluster ID, so a server started on it cannot be mistaken for a member
+of the old cluster.
 
 A running member is not disturbed: the WAL is only read, and the read transaction is registered in
 the database's lock file. A stopped member cannot start during the backup, because the backup holds
@@ -30,14 +31,15 @@ from typing import NamedTuple
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.member.apply import CLUSTER_MEMBER_ATTR_SET, V2
-from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
+from petcd.core.member.meta import load_applied
 from petcd.core.raft.types import ConfState, Entry, EntryType
 from petcd.server.start.member_directory import Position, Tail, write_member_dir
+from petcd.server.start.offline_hints import recorded_wal_dir
+from petcd.server.start.offline_replay import read_log
 from petcd.storage.datadir import check_data
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.lmdb.reader import LmdbReader
 from petcd.storage.service_links import check_tree
-from petcd.storage.wal.reader import Replay, read_wal
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.internal import Metadata
@@ -49,8 +51,6 @@ from petcd.wire.v2request import Request
 MEMBER_NAME = "etcdctl-v2-backup"
 PEER_URL = "http://use-flag--force-new-cluster:2080"
 MEMBER_ATTRIBUTES = re.compile("/0/members/[0-9a-fA-F]{1,16}/attributes")
-# Greater than any Raft index.
-LAST = 1 << 64
 
 Report = Callable[[str], None]
 
@@ -62,7 +62,8 @@ class BackupFailed(Exception):
 class BackupPaths(NamedTuple):
     """The source and target directories of a backup.
 
-    If a WAL path is empty, the WAL is at its default location inside the data directory.
+    An empty `wal_dir` means the member's own WAL directory, and an empty `backup_wal_dir` the
+    default location inside `backup_dir`.
     """
 
     data_dir: str
@@ -74,12 +75,13 @@ class BackupPaths(NamedTuple):
 def back_up(places: BackupPaths, member_id: int, cluster_id: int, report: Report) -> None:
     """Create the backup. `report` is called with one line for each WAL entry that is skipped.
 
-    Raises BackupFailed, StorageError, OSError.
+    Raises BackupFailed, DataUnusable, StorageError, OSError.
     """
     check_tree(places.data_dir, places.wal_dir)
     check_data(places.data_dir)
     database = os.path.join(places.data_dir, "member", "snap", "db")
-    wal_dir = places.wal_dir or os.path.join(places.data_dir, "member", "wal")
+    wal_dir = places.wal_dir or recorded_wal_dir(places.data_dir)
+    wal_dir = wal_dir or os.path.join(places.data_dir, "member", "wal")
     if not os.path.exists(database):
         raise BackupFailed(
             f"{places.data_dir} is not a petcd data directory: {database} does not exist; "
@@ -96,7 +98,7 @@ def back_up(places: BackupPaths, member_id: int, cluster_id: int, report: Report
                 "set --backup-dir to an empty directory"
             )
         index, term = load_applied(source)
-        replay = _read_wal(source, wal_dir)
+        _, replay = read_log(source, wal_dir)
         entries = [entry for entry in _filtered(replay.entries, report) if entry.index > index]
         last = entries[-1].index if entries else index
         write_member_dir(
@@ -105,7 +107,7 @@ def back_up(places: BackupPaths, member_id: int, cluster_id: int, report: Report
             Metadata(NodeID=member_id, ClusterID=cluster_id),
             MemberRecords((MemberInfo(member_id, (PEER_URL,), MEMBER_NAME),), (), ""),
             Position(index, term, ConfState(voters=[member_id])),
-            Tail(entries, min(last, _committed(replay, source))),
+            Tail(entries, last),
         )
 
 
@@ -126,16 +128,6 @@ def _block_member_start(data_dir: str) -> Iterator[None]:
         yield
     finally:
         os.close(fd)
-
-
-def _read_wal(source: LmdbReader, wal_dir: str) -> Replay:
-    """Read the WAL after the newest snapshot recorded in the database.
-
-    If the database records no snapshot, the WAL is read from its beginning. No WAL segment can have
-    been purged in that case, because a member purges the segments before a snapshot only after its
-    database on disk has recorded that snapshot.
-    """
-    return read_wal(wal_dir, load_wal_start(source) or (0, 0))
 
 
 def _filtered(entries: list[Entry], report: Report) -> Iterator[Entry]:
@@ -174,14 +166,3 @@ def _skip_reason(entry: Entry) -> str:
     except DecodeError:
         pass  # Keep a malformed entry: the member that applies it will reject it.
     return ""
-
-
-def _committed(replay: Replay, source: LmdbReader) -> int:
-    """Return the last log index that a new leader cannot overwrite.
-
-    This is the commit index in the WAL. With a single voter, no entry can be overwritten, so the
-    result is the constant `LAST`, which stands for the end of the log.
-    """
-    if len(load_conf_state(source).voters) <= 1:
-        return LAST
-    return replay.hard_state.commit

@@ -70,12 +70,9 @@ def tree_of(member: str, wal_path: str) -> Tree:
     # the whole WAL at its startup, so apply every entry the way that version does.
     version = major_minor(_last_version(tree, replay.entries))
     tree.updates_directories = version is not None and version < (3, 5)
-    for entry in replay.entries:
-        # In a single-member cluster, also apply the entries after the commit index: no other leader
-        # can overwrite them, so they would commit on the next start.
-        if entry.index <= replay.hard_state.commit or tree.members <= 1:
-            with suppress(Rejected):
-                _apply_entry(tree, entry)
+    for entry in replay.entries:  # also after the commit index, as `offline_replay` explains
+        with suppress(Rejected):
+            _apply_entry(tree, entry)
     return tree
 
 

@@ -106,14 +106,6 @@ class Tree:
             below = sorted((node.children or {}).items(), reverse=True)
             ahead += [(f"{path}/{name}", child) for name, child in below]
 
-    @property
-    def members(self) -> int:
-        """The number of cluster members."""
-        try:
-            return len(self._directory(self.find(MEMBERS)))
-        except Rejected:
-            return 0
-
     # -- requests -----------------------------------------------------------------------------
 
     def apply(self, request: Request) -> None:

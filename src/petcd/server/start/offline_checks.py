@@ -6,10 +6,10 @@ snapshot into a separate database in the system's temporary directory.
 
 import os
 import re
-from contextlib import closing, suppress
-from tempfile import TemporaryDirectory
+from contextlib import closing
 from typing import Final, NamedTuple
 
+from petcd.base.buckets import Buckets
 from petcd.core.cluster import format_id
 from petcd.core.lease import Lessor
 from petcd.core.member.meta import load_applied
@@ -17,20 +17,15 @@ from petcd.core.mvcc.hashing import HashKV
 from petcd.core.mvcc.store import Store
 from petcd.server.start.etcd_directory import places, request_in
 from petcd.server.start.etcd_v2_keys import read_v2_keys
-from petcd.server.start.offline_replay import apply_committed, wal_beside
-from petcd.server.start.opening import DataUnusable, wal_start
+from petcd.server.start.offline_replay import apply_log, open_database, wal_dir_of
+from petcd.server.start.opening import DataUnusable
 from petcd.server.start.salvage import with_losses
 from petcd.storage.backend import verify_buckets
-from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import DataDir, stopped_member
-from petcd.storage.errors import BackendCorrupt, WalError
+from petcd.storage.errors import BackendCorrupt
 from petcd.storage.lmdb.backend import LmdbBackend
-from petcd.storage.lmdb.database_file import write_database
-from petcd.storage.lmdb.pages import is_lmdb
-from petcd.storage.snapshots.database_copy import read_database_copy
-from petcd.storage.snapshots.file import read_buckets
 from petcd.storage.snapshots.raft_file import newest_snapshot
-from petcd.storage.wal.reader import read_wal, valid_snapshots
+from petcd.storage.wal.reader import read_metadata, read_wal, valid_snapshots
 from petcd.wire.internal import Metadata
 from petcd.wire.v2request import Request
 
@@ -43,6 +38,7 @@ class Verified(NamedTuple):
     """The result of verifying a member's files.
 
     `applied` is the database's applied index, and `last_index` is the last index in the WAL.
+    `keys` and `hash` include all entries of the WAL.
     """
 
     member_id: str
@@ -52,28 +48,16 @@ class Verified(NamedTuple):
     hash: HashKV
 
 
-def hash_file(path: str, revision: int) -> HashKV:
-    """Return the HashKV of a saved snapshot, a stopped member's database, or a copy of either.
+def hash_file(path: str, revision: int, wal_dir: str = "", *, allows_loss: bool = False) -> HashKV:
+    """Return the HashKV of a file that `offline_replay.open_database` opens with these arguments.
 
-    The hash of a member's database includes the committed entries of a readable WAL beside it.
     Raises BoltCorrupt, DataUnusable, StorageError, MvccError, OSError.
     """
-    with TemporaryDirectory(prefix="etcdutl-") as directory:
-        database = os.path.join(directory, "db")
-        if is_lmdb(path):
-            with read_database_copy(path) as buckets:
-                write_database(database, buckets)
-        else:
-            with BoltFile(path) as file:
-                write_database(database, read_buckets(file))
-        with closing(LmdbBackend(database)) as backend:
-            if is_lmdb(path) and (wal_dir := wal_beside(path)):
-                with suppress(WalError):  # The result names the hashed revision.
-                    apply_committed(backend, wal_dir)
-            return _load(backend).hash_kv(revision)[0]
+    with open_database(path, wal_dir, allows_loss=allows_loss) as rows:
+        return _load(rows).hash_kv(revision)[0]
 
 
-def _load(backend: LmdbBackend) -> Store:
+def _load(backend: Buckets) -> Store:
     lessor = Lessor(backend=backend, ttl_s_min=1)
     lessor.load()
     store = Store(backend, lessor)
@@ -94,23 +78,15 @@ def verify(data_dir: str, wal_dir: str) -> Verified:
 
 def _verify(directory: DataDir, backend: LmdbBackend) -> Verified:
     verify_buckets(backend)
-    start = wal_start(backend, directory.wal_path)
-    replay = read_wal(directory.wal_path, start)
-    applied, _ = load_applied(backend)
-    last_index = start[0] + len(replay.entries)
-    if last_index < applied:
-        raise DataUnusable(
-            f"the database has applied index {applied}, but the WAL in "
-            f"{directory.wal_path} ends at index {last_index}; check --wal-dir, and if it "
-            "is correct, replace the member with `etcdctl member replace`"
-        )
+    wal_dir, (applied, _) = wal_dir_of(directory), load_applied(backend)
+    last_index = apply_log(backend, wal_dir)
     if backend.bookkeeping_fault:
         raise DataUnusable(
             f"{backend.path} is corrupt, but has lost no data: {backend.bookkeeping_fault}"
             "; start the member or run `etcdutl defrag`, which both repair the file"
         )
     store = _load(backend)
-    member_id = format_id(Metadata.decode(replay.metadata).NodeID)
+    member_id = format_id(Metadata.decode(read_metadata(wal_dir)).NodeID)
     return Verified(member_id, len(store), applied, last_index, store.hash_kv(0)[0])
 
 

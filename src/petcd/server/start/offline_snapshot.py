@@ -1,12 +1,12 @@
 """Saves a stopped member's data as a snapshot file, in the format of `etcdctl snapshot save`.
 
 etcd can restore the file, so this converts petcd's data to etcd's without a running member. The
-snapshot of a killed member includes the committed entries that only its WAL has.
+snapshot of a killed member includes the entries that only its WAL has.
 """
 
 from contextlib import closing
 
-from petcd.server.start.offline_replay import apply_committed
+from petcd.server.start.offline_replay import apply_log, wal_dir_of
 from petcd.storage.datadir import stopped_member
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.snapshots.file import save_view
@@ -21,5 +21,5 @@ def save_snapshot(data_dir: str, wal_dir: str, path: str) -> int:
         stopped_member(data_dir, wal_dir) as directory,
         closing(LmdbBackend(directory.db_path)) as backend,
     ):
-        apply_committed(backend, directory.wal_path)
+        apply_log(backend, wal_dir_of(directory))
         return save_view(backend, path)

@@ -29,6 +29,7 @@ from petcd.core.raft.types import ConfState
 from petcd.server.config.settings import ServerConfig
 from petcd.server.start.initial_cluster import bootstrap_members, check_advertised, identity_of
 from petcd.server.start.member_directory import Position, write_member_dir
+from petcd.server.start.offline_replay import find_wal_dir, open_database
 from petcd.server.start.revision_bump import BumpTooLarge, bump_revision
 from petcd.server.start.versions import NEWEST_TEXT, downgrade_advice, newer_storage_version
 from petcd.storage.bbolt.reader import BoltFile
@@ -38,8 +39,7 @@ from petcd.storage.errors import DataDirError
 from petcd.storage.journal import STATE_BUCKETS
 from petcd.storage.lmdb.pages import is_lmdb
 from petcd.storage.reserve import RESERVE_NAME
-from petcd.storage.snapshots.database_copy import read_database_copy
-from petcd.storage.snapshots.file import Bucket, check_digest, read_buckets
+from petcd.storage.snapshots.file import Bucket, check_digest, exported_buckets, read_buckets
 from petcd.wire.internal import Metadata
 
 _NOT_IN_USE = (UNFINISHED, INSTALLED, OLD_PREFIX, BEFORE_RECOVERY, "lost+found")
@@ -54,7 +54,13 @@ class RestoreRejected(Exception):
 
 
 def restore(
-    snapshot: str, config: ServerConfig, skip_digest: bool, bump: int = 0, needs_auth: bool = False
+    snapshot: str,
+    config: ServerConfig,
+    skip_digest: bool,
+    bump: int = 0,
+    needs_auth: bool = False,
+    *,
+    allows_loss: bool = False,
 ) -> tuple[Metadata, list[MemberInfo]]:
     """Create a member's data directory from the snapshot file at the path `snapshot`.
 
@@ -62,14 +68,15 @@ def restore(
 
     Uses these settings from `config`: data and WAL directories, name, initial cluster, token and
     advertised peer URLs. `bump` is added to the store's revision (see the `revision_bump` module),
-    and 0 leaves the revision unchanged. `needs_auth` is --require-auth.
+    and 0 leaves the revision unchanged. `needs_auth` is --require-auth, and `allows_loss` is
+    --allow-missing-writes.
 
-    Raises ConfigError, RestoreRejected, BoltCorrupt, OSError and the errors of `write_member_dir`.
+    Raises ConfigError, RestoreRejected, and the errors of `open_database` and `write_member_dir`.
     """
     with locked_target(config) as lock:
         if not skip_digest:
             check_digest(snapshot)
-        with (read_database_copy if is_lmdb(snapshot) else _read_snapshot)(snapshot) as read:
+        with _read_snapshot(snapshot, allows_loss) as read:
             buckets = requiring_auth(read) if needs_auth else read
             try:
                 bumped = bump_revision(buckets, bump) if bump else buckets
@@ -171,8 +178,12 @@ def _binding(buckets: Iterator[Bucket], identity: Metadata, binds_state: bool) -
 
 
 @contextmanager
-def _read_snapshot(path: str) -> Iterator[Iterator[Bucket]]:
-    """Verify a file in etcd's format and yield its buckets. Raises RestoreRejected, BoltCorrupt."""
+def _read_snapshot(path: str, allows_loss: bool) -> Iterator[Iterator[Bucket]]:
+    """Verify a snapshot or a database file, and yield its buckets."""
+    if is_lmdb(path) or (find_wal_dir(path) and not allows_loss):
+        with open_database(path, allows_loss=allows_loss) as rows:
+            yield exported_buckets(rows)
+        return
     with BoltFile(path) as file:
         file.check()
         version = newer_storage_version(file)

@@ -3,7 +3,8 @@
 The export omits the earlier revisions of a key that has a corrupt revision, because an earlier
 value would otherwise become the current one. That is possible only if the corrupt row still names
 its key. WAL entries that the database has not applied are omitted too, because a transaction could
-take the wrong branch on incomplete data.
+take the wrong branch on incomplete data. If the authentication setting is lost, the export has
+authentication enabled, unless there is certainly no root user.
 """
 
 import os
@@ -13,9 +14,10 @@ from typing import Final
 
 from petcd.base.buckets import CHUNK_ROWS, Row
 from petcd.base.steps import take_rows
+from petcd.core.auth.store import AUTH, ENABLED, ROOT, USERS
 from petcd.core.member.meta import META
 from petcd.server.start.intact_rows import applied_index_in
-from petcd.server.start.offline_replay import count_entries_after
+from petcd.server.start.offline_replay import count_entries_after, wal_dir_of
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.backend import BUCKETS, KEY
 from petcd.storage.datadir import stopped_member
@@ -55,7 +57,7 @@ def salvage(data_dir: str, wal_dir: str, path: str) -> list[str]:
             ((each.bucket, _exported(file, each)) for each in buckets), path, replace=False
         )
         losses = [text for each in buckets for text in _losses(each)]
-        return losses + _unapplied(directory.wal_path, applied_index_in(file))
+        return losses + _unapplied(wal_dir_of(directory), applied_index_in(file))
 
 
 def _unapplied(wal_dir: str, applied_index: int) -> list[str]:
@@ -68,7 +70,12 @@ def _unapplied(wal_dir: str, applied_index: int) -> list[str]:
 
 def _exported(file: CorruptFile, remains: Remains) -> Iterator[list[Row]]:
     rows = file.rows(remains)
-    if remains.bucket == META:
+    if remains.bucket == AUTH and ENABLED not in remains.places:
+        users = file.remains(USERS)
+        may_have_root = users.unknown or ROOT.encode() in users.places.keys() | users.lost.keys()
+        if may_have_root and (remains.unknown or ENABLED in remains.lost):
+            rows = iter(sorted([(ENABLED, b"\1"), *rows]))
+    elif remains.bucket == META:
         rows = (row for row in rows if row[0] not in LOCAL_KEYS)
     elif remains.bucket == KEY:
         last_lost = {key: row for row, kv in remains.lost.items() if (key := _key_in(kv))}

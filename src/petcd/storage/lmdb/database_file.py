@@ -29,6 +29,7 @@ from petcd.storage.files import FILE_MODE, sync_directory
 from petcd.storage.lmdb import address_space, long_keys
 from petcd.storage.lmdb.tables import (
     TREES_MAX,
+    LastCommit,
     Table,
     create_trees,
     open_tables,
@@ -168,13 +169,15 @@ def write_database(
     checksums: bool = True,
     planned_bytes: int = 0,
     expect: Callable[[int], None] | None = None,
+    last_commit: LastCommit | None = None,
 ) -> int:
     """Atomically and durably create a database at `path`, replacing any existing file.
 
     `buckets` yields each bucket's rows in chunks, sorted by key. Omitted buckets are empty. The
     function sleeps between chunks, so that it does not starve the event loop of the GIL when it
     runs in a worker thread. `planned_bytes` sizes the memory map. `expect` receives the number of
-    bytes that the file is about to grow by, and raises OSError to abort.
+    bytes that the file is about to grow by, and raises OSError to abort. `last_commit` is that of
+    the database whose rows are copied.
 
     Returns the size of the data (see `data_size`). Raises StorageFailed, DataDirUnusable if the
     file cannot be created, and any error from iterating `buckets`.
@@ -194,7 +197,8 @@ def write_database(
                 data_bytes += _write_rows(env, tables[name], rows, expect)
             if checksums:
                 with env.begin(write=True) as txn:
-                    write_commits(txn, 1)  # The counter of every earlier, incomplete commit is 0.
+                    # The counter of every earlier, incomplete commit is 0.
+                    write_commits(txn, 1, last_commit)
             env.sync(True)
         finally:
             env.close()
@@ -238,6 +242,7 @@ def write_copy(
     checksums: bool,
     planned_bytes: int,
     expect: Callable[[int], None] | None = None,
+    last_commit: LastCommit | None = None,
 ) -> None:
     """Verify the rows of `view` and write them to a new database, as `write_database` does.
 
@@ -246,7 +251,12 @@ def write_copy(
     buckets = [(name, view.scan_chunks(name, b"", None, _COPY_ROWS)) for name in BUCKETS]
     try:
         write_database(
-            path, buckets, checksums=checksums, planned_bytes=planned_bytes, expect=expect
+            path,
+            buckets,
+            checksums=checksums,
+            planned_bytes=planned_bytes,
+            expect=expect,
+            last_commit=last_commit,
         )
         address_space.check_mappable(os.path.getsize(path))
     except (StorageFailed, DataDirUnusable, OSError) as error:

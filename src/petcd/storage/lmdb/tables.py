@@ -8,13 +8,17 @@
 With checksums, LMDB's main tree also has a plain row that counts the commits. The counter exposes a
 corrupt meta page that leads to an earlier commit, whose rows and manifests agree with each other.
 The row is named ``key``, so a release without checksums fails to open its ``key`` bucket instead of
-misreading the file.
+misreading the file. Another plain row has the `LastCommit`. It repeats the counter, because
+releases before 0.8.0 commit without updating that row.
 """
 
+import time
+import zlib
 from bisect import bisect_left
 from collections.abc import Iterator
 from itertools import islice
-from typing import Any, Final
+from struct import Struct
+from typing import Any, Final, NamedTuple
 
 import lmdb
 
@@ -30,6 +34,16 @@ from petcd.storage.overlay import RowBatch
 
 TREES_MAX: Final = 2 * len(BUCKETS)
 _COMMITS_BYTES: Final = 8
+# The row has no checksummed key, so it sorts last even with a flipped bit, and misleads no search.
+_LAST_COMMIT_KEY: Final = b"\xff\xffcommit"
+_LAST_COMMIT: Final = Struct("<Qq?")
+
+
+class LastCommit(NamedTuple):
+    """When a file's last commit was made, and whether the member's WAL has no later entry."""
+
+    time_s: int
+    is_final: bool
 
 
 class Table:
@@ -242,6 +256,24 @@ def read_commits(txn: Any) -> int:
     return int.from_bytes(stored, "little") if len(stored) == _COMMITS_BYTES else -1
 
 
-def write_commits(txn: Any, commits: int) -> None:
-    """Set the commit counter. Raises lmdb.Error."""
+def write_commits(txn: Any, commits: int, last: LastCommit | None = None) -> None:
+    """Set the commit counter, and `last`, which defaults to now. Raises lmdb.Error."""
     txn.put(COMMITS_KEY, commits.to_bytes(_COMMITS_BYTES, "little"))
+    if last is None:
+        last = LastCommit(int(time.time()), False)
+    value = _LAST_COMMIT.pack(commits, last.time_s, last.is_final)
+    txn.put(_LAST_COMMIT_KEY, value + _checksum(value))
+
+
+def read_last_commit(txn: Any) -> LastCommit | None:
+    """Return what the file's last commit has recorded about itself. Raises lmdb.Error."""
+    stored = txn.get(_LAST_COMMIT_KEY, b"")
+    value = stored[: _LAST_COMMIT.size]
+    if len(value) != _LAST_COMMIT.size or stored != value + _checksum(value):
+        return None
+    commits, time_s, is_final = _LAST_COMMIT.unpack(value)
+    return LastCommit(time_s, is_final) if commits == read_commits(txn) else None
+
+
+def _checksum(value: bytes) -> bytes:
+    return zlib.crc32(value).to_bytes(4, "little")

@@ -13,12 +13,11 @@ from tempfile import TemporaryDirectory
 from petcd.storage.lmdb.database_file import LOCK
 from petcd.storage.lmdb.pages import check_pages
 from petcd.storage.lmdb.reader import LmdbReader
-from petcd.storage.snapshots.file import META, Bucket, without_local_keys
 
 
 @contextmanager
-def read_database_copy(path: str) -> Iterator[Iterator[Bucket]]:
-    """Validate the copied LMDB database at `path`, and yield the buckets that belong in a snapshot.
+def read_database_copy(path: str) -> Iterator[LmdbReader]:
+    """Validate the copied LMDB database at `path`, and open it.
 
     Creates no files in the directory of `path`, which may be on a read-only disk. Raises
     StorageError, OSError.
@@ -34,7 +33,4 @@ def read_database_copy(path: str) -> Iterator[Iterator[Bucket]]:
             os.symlink(opened, link := os.path.join(directory, "db"))
             opened = link
         with closing(LmdbReader(opened)) as reader:
-            yield (
-                (name, without_local_keys(chunks) if name == META else chunks)
-                for name, chunks in sorted(reader.buckets(), key=lambda bucket: bucket[0])
-            )
+            yield reader

@@ -79,7 +79,7 @@ def write_snapshot(
     `expect` is called with the size of each chunk before it is written, and may raise to abort.
     Raises OSError.
     """
-    return write_bolt(file, _exported(view), expect)
+    return write_bolt(file, exported_buckets(view), expect)
 
 
 def save_buckets(buckets: Iterator[Bucket], path: str, *, replace: bool = True) -> int:
@@ -99,15 +99,16 @@ def save_buckets(buckets: Iterator[Bucket], path: str, *, replace: bool = True) 
 
 def save_view(view: Rows, path: str) -> int:
     """Save the contents of `view` with `save_buckets`, and return the file's size in bytes."""
-    return save_buckets(_exported(view), path)
+    return save_buckets(exported_buckets(view), path)
 
 
 def snapshot_chunks(view: View) -> BoltChunks:
     """Return the snapshot file of `view` as chunks that are generated lazily."""
-    return BoltChunks(_exported(view))
+    return BoltChunks(exported_buckets(view))
 
 
-def _exported(view: Rows) -> Iterator[Bucket]:
+def exported_buckets(view: Rows) -> Iterator[Bucket]:
+    """Yield the buckets and rows of `view` that belong in a snapshot."""
     for name in sorted(BUCKETS):
         if name in ETCD_BUCKETS or any(True for _ in view.scan(name, b"", None)):
             chunks = view.scan_chunks(name, b"", None)

@@ -33,7 +33,9 @@ HOT: dict[str, tuple[str, ...]] = {
     ),
     "storage": ("overlay", "pending_writes", "memory", "journal", "checksums", "data_size"),
     "storage/bbolt": ("reader", "writer"),
-    "storage/lmdb": ("backend", "database_file", "file_space", "pages", "tables", "views"),
+    "storage/lmdb": (
+        "backend", "database_file", "file_space", "pages", "reader", "tables", "views",
+    ),
     "storage/wal": ("log", "reader", "record"),
     "transport": (
         "hpack", "huffman", "router", "http", "listener", "server_connection",

@@ -4,6 +4,7 @@ import os
 import shutil
 import tempfile
 from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from itertools import chain
 from typing import BinaryIO, Final
 
@@ -14,12 +15,21 @@ from petcd.core.mvcc.loading import SCHEDULED_COMPACT
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET
 from petcd.storage.bbolt.page import BoltCorrupt
 from petcd.storage.bbolt.reader import BoltFile
-from petcd.storage.snapshots.file import DigestWrong, check_digest, has_digest, is_bare_database
+from petcd.storage.errors import StorageError
+from petcd.storage.snapshots.file import (
+    DigestWrong,
+    check_digest,
+    has_digest,
+    is_bare_database,
+    save_view,
+)
 from petcd.tools.keys.file import Dump, InvalidDump
 from petcd.tools.keys.history import StoredKey, current_keys
 from petcd.tools.keys.lines import End, Head, Lease, Line, Pair, written
 from petcd.wire.codec import DecodeError
 from petcd.wire.internal import StoredLease
+lazy from petcd.server.start.offline_replay import find_wal_dir, open_database
+lazy from petcd.server.start.opening import DataUnusable
 
 _MAGIC: Final = b"\xed\xda\x0c\xed"
 """The number that identifies a bbolt file. It follows the header of the first page."""
@@ -30,6 +40,26 @@ def is_snapshot(file: BinaryIO) -> bool:
     """Return whether the seekable `file` starts like a snapshot."""
     file.seek(_MAGIC_AT)
     return file.read(len(_MAGIC)) == _MAGIC
+
+
+@contextmanager
+def open_snapshot(path: str) -> Iterator[BoltFile]:
+    """Open a snapshot, or a member's database together with the writes that only its WAL has.
+
+    Raises BoltCorrupt, InvalidDump or OSError.
+    """
+    with ExitStack() as files:
+        if find_wal_dir(path):
+            saved = os.path.join(files.enter_context(tempfile.TemporaryDirectory()), "db")
+            try:
+                with open_database(path) as rows:
+                    save_view(rows, saved)
+            except BoltCorrupt:
+                raise
+            except (DataUnusable, StorageError) as error:
+                raise InvalidDump(str(error)) from None
+            path = saved
+        yield files.enter_context(BoltFile(path))
 
 
 def read_snapshot(file: BoltFile, prefix: bytes) -> tuple[int, Iterator[StoredKey]]:
@@ -69,7 +99,7 @@ def snapshot_as_dump(file: BinaryIO, name: str, prefix: bytes) -> Dump:
 def _converted(path: str, name: str, prefix: bytes) -> Dump:
     converted = tempfile.TemporaryFile()  # noqa: SIM115
     try:
-        with BoltFile(path) as file:
+        with open_snapshot(path) as file:
             converted.writelines(map(written, _dump_lines(file, prefix)))
     except (BoltCorrupt, DecodeError) as error:
         converted.close()

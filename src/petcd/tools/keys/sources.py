@@ -5,11 +5,10 @@ from contextlib import ExitStack
 from typing import Final, NamedTuple
 
 from petcd.storage.bbolt.page import BoltCorrupt
-from petcd.storage.bbolt.reader import BoltFile
 from petcd.tools.keys.etcdctl_json import open_dump
 from petcd.tools.keys.file import Dump, InvalidDump
 from petcd.tools.keys.lines import Node, Pair
-from petcd.tools.keys.snapshots import read_snapshot
+from petcd.tools.keys.snapshots import open_snapshot, read_snapshot
 from petcd.tools.keys.sorting import sorted_rows
 
 _DUMP_STARTS: Final = (b"{", b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff")
@@ -46,7 +45,7 @@ def open_file(path: str, prefix: bytes, files: ExitStack, warn: Callable[[str], 
 
 def _snapshot(path: str, prefix: bytes, files: ExitStack) -> Side:
     try:
-        file = files.enter_context(BoltFile(path))
+        file = files.enter_context(open_snapshot(path))
     except BoltCorrupt as error:
         raise InvalidDump(f"{path} is neither a dump nor a snapshot: {error.why}") from None
     try:

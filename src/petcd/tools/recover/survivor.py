@@ -1,14 +1,6 @@
 """The state that a survivor's whole Raft log produces.
 
-::
-
-    database: 1 .. applied | WAL: .. commit index | .. last index
-                                                  | not known to be committed
-
-A follower learns that an entry is committed only after the leader has acknowledged the write to the
-client, and the commit index is not synced to disk. Entries after the commit index can therefore be
-acknowledged writes, so all of them are applied. An entry that the old cluster never committed was
-never acknowledged or rejected, so applying it is also a valid outcome of its request.
+All entries are applied, also those after the commit index, as `offline_replay` explains.
 
 A corrupt database is not needed if the WAL still starts with the cluster's first entry: the whole
 log is then applied to an empty database, as on a new member. A corrupt WAL record is not needed if
@@ -29,11 +21,10 @@ from petcd.core.member import Member
 from petcd.core.member.meta import load_applied
 from petcd.core.mvcc.loading import SCHEDULED_COMPACT
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, row_key
-from petcd.core.raft.types import HardState
 from petcd.server.config.settings import ServerConfig
 from petcd.server.start.intact_rows import differing_revision, read_hints
-from petcd.server.start.offline_replay import apply_up_to
-from petcd.server.start.opening import Opening, wal_start
+from petcd.server.start.offline_replay import apply_up_to, open_whole_log
+from petcd.server.start.opening import wal_start
 from petcd.server.start.repair_copy import IntactWal
 from petcd.storage.backend import BUCKETS, Backend
 from petcd.storage.backup.records import ORIGIN_KEY, Origin
@@ -43,7 +34,6 @@ from petcd.storage.errors import WalCorrupt, WalError
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.snapshots.file import Bucket
 from petcd.storage.wal.intact_end import read_intact_end
-from petcd.storage.wal.memory import MemoryWal
 from petcd.storage.wal.reader import Replay, read_wal, valid_snapshots
 
 # More revisions than the old cluster can have written without the survivor: a day at 10,000 writes
@@ -112,9 +102,7 @@ def apply_whole_log(
     entries, held = replay.entries, replay.hard_state
     last_index, last_term = (entries[-1].index, entries[-1].term) if entries else start
     commit = max(held.commit, load_applied(backend)[0])
-    replay.hard_state = HardState(held.term, held.vote, last_index)
-    opening = Opening(replace(config, force_new_cluster=False), lambda limit: 0)
-    member = opening.reopen(MemoryWal(b""), replay, start, backend, lambda identity: ()).member
+    member = open_whole_log(config, backend, replay, start)
     member.entries_per_step = 1
     apply_up_to(member, commit)
     members = tuple(member.membership.members())

@@ -114,16 +114,11 @@ def test_unapplied_entries_are_copied_with_their_indexes_and_terms(
     assert replay_of(places).entries[3:] == [put(7), put(8)]
 
 
-def test_a_backup_of_a_sole_member_keeps_its_whole_log(source: MakeSource) -> None:
-    places = source()
+@pytest.mark.parametrize("voters", [(OLD,), (OLD, 5, 6)])
+def test_a_backup_commits_the_whole_log(source: MakeSource, voters: tuple[int, ...]) -> None:
+    places = source(voters)
     made_backup(places)
     assert replay_of(places).hard_state == HardState(2, 0, 8)
-
-
-def test_uncommitted_entries_of_a_cluster_stay_uncommitted(source: MakeSource) -> None:
-    places = source((OLD, 5, 6))
-    made_backup(places)
-    assert replay_of(places).hard_state == HardState(2, 0, 7)
 
 
 def test_the_copy_is_a_cluster_of_one_new_member(source: MakeSource) -> None:
