@@ -1,11 +1,12 @@
-"""Chooses the member that `etcdctl snapshot save` reads, if there are several endpoints.
+"""Chooses the member that `etcdctl snapshot save` reads.
 
 A member that completes a linearizable read has applied every write that was acknowledged before the
 read. Its snapshot therefore has all writes from before the command. A status alone would not prove
-that, because a partitioned member can still report a leader.
+that, because a partitioned member can still report a leader. A single endpoint is used even if
+the read fails, as in etcd, because a recovery from quorum loss starts with a survivor's snapshot.
 """
 
-from contextlib import closing
+from contextlib import closing, suppress
 
 from petcd.base.terminal_text import escaped
 from petcd.cli.ctl.exits import INTERRUPTED, CommandError
@@ -24,6 +25,7 @@ def choose_endpoint(session: Session) -> str:
     """Return the only endpoint, or the first that is healthy and current. Raises CommandError."""
     endpoints = list(dict.fromkeys(session.endpoint_texts))
     if len(endpoints) == 1:
+        _catch_up(session, endpoints[0])
         return endpoints[0]
     statuses = {}
     for endpoint in endpoints:
@@ -44,6 +46,14 @@ def choose_endpoint(session: Session) -> str:
         "no endpoint is healthy and current; to save a member's data even if it is outdated, "
         "pass only that member in --endpoints",
     )
+
+
+def _catch_up(session: Session, endpoint: str) -> None:
+    """Let the member apply all acknowledged writes, or tell the user that it cannot."""
+    with suppress(ClientError):  # The download reports an unreachable member.
+        status = decode(StatusResponse, _probe(session, endpoint, methods.STATUS, StatusRequest()))
+        if problem := _problem(session, endpoint, status):
+            session.warn(escaped(f"the snapshot of {endpoint} may be outdated: {problem}"))
 
 
 def _problem(session: Session, endpoint: str, status: StatusResponse) -> str:
