@@ -1,8 +1,10 @@
 """Runs several scenarios under faults, then heals the cluster and runs their final checks."""
 
 from collections.abc import Callable
+from logging import LogRecord
 from random import Random
 
+from petcd.client.logger import LOGGER
 from sim.faults import Nemesis
 from sim.options import Options
 from sim.recipes.counting import Counting
@@ -11,13 +13,13 @@ from sim.recipes.jobs import Bursts, Jobs
 from sim.recipes.locks import Locks
 from sim.recipes.services import Services
 from sim.recipes.state import RecipeSimulation, Scenario
-from sim.recipes.topics import Topics
+from sim.recipes.topics import FullTopics, Topics
 from sim.simulation import LIVENESS_S, SETTLE_S
 
 KINDS = "kill,pause,split,leader-isolated,links-cut"
 ScenarioSet = tuple[Callable[[RecipeSimulation], Scenario], ...]
 SCENARIO_SETS: tuple[ScenarioSet, ScenarioSet] = (
-    (Elections, Topics, Services),
+    (Elections, Topics, FullTopics, Services),
     (Locks, Jobs, Bursts, Counting),
 )
 """The scenarios for even and for odd seeds. Running all of them at once would be slow."""
@@ -26,7 +28,16 @@ SCENARIO_SETS: tuple[ScenarioSet, ScenarioSet] = (
 def run_scenarios(seed: int, duration_s: float) -> dict[str, int]:
     """Run one seed and return its statistics. Raises Failed on a violation."""
     sim = RecipeSimulation(Options(seed=seed, duration_s=duration_s, kinds=KINDS))
-    return _run_phases(sim, SCENARIO_SETS[seed % len(SCENARIO_SETS)])
+    LOGGER.addFilter(_is_unexpected)
+    try:
+        return _run_phases(sim, SCENARIO_SETS[seed % len(SCENARIO_SETS)])
+    finally:
+        LOGGER.removeFilter(_is_unexpected)
+
+
+def _is_unexpected(record: LogRecord) -> bool:
+    """The groups of the topic with `max_messages` are meant to skip messages."""
+    return "'trimmed/groups/" not in record.getMessage()
 
 
 def _run_phases(sim: RecipeSimulation, scenario_set: ScenarioSet) -> dict[str, int]:

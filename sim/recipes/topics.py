@@ -1,13 +1,14 @@
-"""The topic scenario: subscribers must see one order, and a consumer group shares the messages."""
+"""The topic scenarios: subscribers must see one order, and a consumer group shares the messages."""
 
 from collections.abc import AsyncGenerator
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 
 from petcd.client import errors as e
 from petcd.client.aio.recipes.topic import Topic
 from sim.client_io import SimClient
 from sim.recipes.jobs import ATTEMPTS, Work
+from sim.recipes.ledger import Ledger
 from sim.recipes.state import TTL_S, RecipeSimulation
 from sim.simulation import LIVENESS_S, Failed
 
@@ -15,6 +16,8 @@ LEAVES = 0.1
 """The probability that a subscriber stops after a message and resubscribes from its position."""
 TASKS = 2
 """The number of tasks that publish through one topic object at the same time."""
+LIMIT = 3
+"""The number of messages that the topics of `FullTopics` retain."""
 Heard = list[tuple[int, str]]
 
 
@@ -23,7 +26,7 @@ class Topics:
 
     def __init__(self, sim: RecipeSimulation) -> None:
         self._sim = sim
-        self._work = Work(sim)
+        self._work = Work(sim, Ledger(sim, "news/groups/billing"))
         self._published: dict[int, str] = {}
         """The acknowledged messages, by position."""
         self._publishing = TASKS * len(sim.workers)
@@ -83,4 +86,53 @@ class Topics:
 
     def seen(self) -> dict[str, int]:
         """Return the numbers of messages received and processed."""
-        return {"messages": len(self._heard[0]), "messages done": len(self._work.done)}
+        return {
+            "messages": len(self._heard[0]),
+            "messages done": len(self._work.done),
+            "empty pulls": self._work.ledger.empty_pulls,
+        }
+
+
+class FullTopics:
+    """Publishers outrun the groups of two topics, one with a capacity and one with max_messages."""
+
+    def __init__(self, sim: RecipeSimulation) -> None:
+        self._sim = sim
+        self._published = self._rejected = 0
+        self._works: list[Work] = []
+        for name, limit in (("kept", 0), ("trimmed", LIMIT)):
+            for number, worker in enumerate(sim.workers):
+                if limit:
+                    topic = worker.topic(name, ttl=TTL_S, max_messages=limit)
+                else:
+                    topic = worker.topic(name, ttl=TTL_S, capacity=LIMIT)
+                ledger = Ledger(sim, f"{name}/groups/{number}", max_messages=limit)
+                self._works.append(Work(sim, ledger, job_s=0.2 * number))
+                worker.io.spawn(partial(self._publish, worker, topic, number))
+                worker.io.spawn(partial(self._consume, worker, topic, number, self._works[-1]))
+
+    async def _publish(self, client: SimClient, topic: Topic[str], number: int) -> None:
+        for count in range(int(self._sim.options.duration_s / 0.4)):
+            await client.io.sleep(0.4)
+            with suppress(e.ClientError):
+                try:
+                    await topic.publish(f"message {count} of {number}", timeout=10)
+                    self._published += 1
+                except e.ResourceExhausted:
+                    self._rejected += 1
+            if self._sim.is_over:
+                return
+
+    async def _consume(self, client: SimClient, topic: Topic[str], number: int, work: Work) -> None:
+        """The later groups are created while the publishers are deleting messages."""
+        await client.io.sleep(2 * number)
+        await work.do(client, topic.group(str(number), after=0, attempts=ATTEMPTS))
+
+    def end(self) -> None:
+        """Check that each group finishes all messages that it was owed."""
+        for work in self._works:
+            self._sim.until(3 * LIVENESS_S, "a group has messages left", work.ledger.is_empty)
+
+    def seen(self) -> dict[str, int]:
+        """Return the numbers of accepted and rejected publishes."""
+        return {"messages at a limit": self._published, "rejected publishes": self._rejected}
