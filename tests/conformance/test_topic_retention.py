@@ -130,6 +130,17 @@ def test_groups_are_listed_and_deleted_by_their_whole_names(client, monkeypatch)
     assert not client.range(prefix="t/groups/") and len(retained(client)) == 5
 
 
+def test_a_listed_message_of_a_group_is_found_before_and_after_its_copy(client) -> None:
+    with client.topic("t") as topic, topic.group("g") as group:
+        topic.publish("a"), topic.publish("b")
+        first, second = [job.id for job in group.jobs()]
+        assert group.get(second).value == "b"
+        with pytest.raises(errors.FailedPrecondition, match="has not read that message"):
+            group.cancel(second)
+        assert group.pull(0).done() and group.get(first) is None and group.pull(0).again()
+        assert group.get(second).value == "b" and group.cancel(second) and not drain(group)
+
+
 def test_a_group_gets_the_largest_message_that_is_accepted(client: petcd.Client) -> None:
     with client.topic("t") as topic, topic.group(200 * "g") as group:
         for size in range(50_000, 0, -50):

@@ -185,9 +185,9 @@ def test_listings_print_json(tmp_path: Path) -> None:
             {"key": "a/e", "change": "changed", "left": "1", "right": {"base64": "/w=="}},
             {"key": "f", "change": "added", "right": ""},
         ]
-        run(program, "queue", "push", "q", "a\nb", env=env)
+        run(program, "queue", "push", "--id=x", "q", "a\nb", env=env)
         assert listed("queue", "list", "q") == [
-            {"priority": 5, "state": "waiting", "value": "a\nb"}
+            {"id": "x", "priority": 5, "state": "waiting", "attempts": 0, "value": "a\nb"}
         ]
         position = int(run(program, "topic", "publish", "t", "news", env=env).out)
         messages = listed("topic", "subscribe", "t", "--after=0", "--count=1")

@@ -1,16 +1,22 @@
 """`petcd queue` and `petcd topic` against a server."""
 
 import io
+import json
+import os
+import re
 import select
 import shlex
 import signal
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Callable
+from datetime import datetime
 from types import SimpleNamespace
 
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 import petcd
 from petcd.cli.ctl.console import Console
@@ -38,8 +44,8 @@ def command(petcd_server: petcd.Server) -> Run:
 
 
 def test_jobs_are_pushed_listed_and_pulled_by_priority(command: Run) -> None:
-    assert command("queue", "push", "mails", stdin=b"to ann\n\nto bob\r\n") == (0, "", "")
-    assert command("queue", "push", "--priority=1", "mails", "to eve") == (0, "", "")
+    assert command("queue", "push", "mails", stdin=b"to ann\n\nto bob\r\n")[0] == 0
+    assert command("queue", "push", "--priority=1", "mails", "to eve")[0] == 0
     listed = "1   waiting to eve\n5   waiting to ann\n5   waiting to bob\n"
     assert command("queue", "list", "mails") == (0, listed, "")
     assert command("queue", "pull", "mails") == (0, "to eve\n", "")
@@ -85,6 +91,54 @@ def test_jobs_are_delayed_counted_and_purged(command: Run) -> None:
     assert command("queue", "purge", "--states=dead", "mails")[1] == "1\n"
 
 
+def test_one_job_is_found_cancelled_and_revived_by_its_id(command: Run) -> None:
+    first, second = command("queue", "push", "mails", "a", "b")[1].split()
+    for _ in range(2):
+        assert command("queue", "push", "--id=to eve", "mails", "c") == (0, "to eve\n", "")
+    assert command("queue", "push", "--id=x", "mails", "d", "e")[0] == 128
+    assert command("queue", "push", "--id=", "mails", "d")[0] != 0
+    line = "id=to eve\tpriority=5\tstate=waiting\tattempts=0\tvalue=c\n"
+    assert command("queue", "get", "mails", "to eve") == (0, line, "")
+    for _ in range(2):
+        command("queue", "pull", "--attempts=1", "mails", "--", "false")
+    assert command("queue", "revive", "mails", second) == (0, "1\n", "")
+    assert "it is waiting, not dead" in command("queue", "revive", "mails", second)[2]
+    assert command("queue", "cancel", "mails", "to eve") == (0, "", "")
+    for verb in ("get", "cancel", "revive"):
+        code, _, err = command("queue", verb, "mails", "to eve")
+        assert code == 1 and "has no job 'to eve'" in err
+    jobs = map(json.loads, command("queue", "list", "-w=json", "mails")[1].splitlines())
+    listed = [(job["id"], job["state"], job["attempts"]) for job in jobs]
+    assert listed == [(second, "waiting", 0), (first, "dead", 1)]
+
+
+def test_a_running_job_shows_its_worker_and_cannot_be_cancelled(command: Run, petcd_client) -> None:
+    command("queue", "push", "--id=x", "mails", "a")
+    with petcd_client.queue("mails") as queue, queue.pull(0):
+        job = json.loads(command("queue", "get", "-w=json", "mails", "x")[1])
+        assert (job["host"], job["pid"], job["attempts"]) == (socket.gethostname(), os.getpid(), 1)
+        assert abs(datetime.fromisoformat(job["started"]).timestamp() - time.time()) < 60
+        assert f"pid={os.getpid()}\tstarted=" in command("queue", "list", "--long", "mails")[1]
+        assert "because it is running" in command("queue", "cancel", "mails", "x")[2]
+
+
+def test_all_queues_are_listed_with_the_age_of_their_oldest_job(command: Run, petcd_server) -> None:
+    assert command("queue", "status") == (0, "", "")
+    command("queue", "push", 'say "hi"', "a")
+    petcd_server.clock.advance(3600)
+    command("queue", "push", 'say "hi"', "b")
+    command("queue", "push", "--delay=1h", "later", "c")
+    later, waiting = command("queue", "status")[1].splitlines()
+    assert later == "later: waiting 0, delayed 1, running 0, dead 0"
+    assert re.fullmatch(r'say "hi": waiting 2, .*, oldest 36\d\ds', waiting)
+    families = text_string_to_metric_families(command("queue", "status", "-w=prometheus")[1])
+    values = {(x.name, *x.labels.values()): x.value for each in families for x in each.samples}
+    assert values["petcd_queue_jobs", 'say "hi"', "waiting"] == 2
+    assert values["petcd_queue_oldest_job_age_seconds", 'say "hi"'] // 100 == 36
+    assert values["petcd_queue_oldest_job_age_seconds", "later"] == 0
+    assert "must be table, json or prometheus" in command("queue", "status", "-w=xml")[2]
+
+
 def test_the_lag_and_the_skipped_messages_of_a_group_are_shown(command: Run) -> None:
     position = command("topic", "publish", "t", "read")[1].strip()
     command("topic", "pull", "--after=0", "t", "g")
@@ -92,6 +146,8 @@ def test_the_lag_and_the_skipped_messages_of_a_group_are_shown(command: Run) -> 
     line = "g: waiting 2, delayed 0, running 0, dead 0, lag 2, skipped 3\n"
     assert command("topic", "status", "t") == (0, line, "")
     assert command("queue", "status", "t/groups/g")[1] == f"t/groups/{line}"
+    metric = 'petcd_queue_skipped_messages_total{queue="t/groups/g"} 3\n'
+    assert metric in command("topic", "status", "-w=prometheus", "t")[1]
     assert "no consumer group 'h'" in command("topic", "status", "t", "h")[2]
     words = ("topic", "subscribe", f"--after={position}", "--count=1", "-w=json", "t")
     assert '"skipped":3' in command(*words)[1]
@@ -257,7 +313,7 @@ def test_a_draining_worker_finishes_its_job_on_sigterm(command: Run, petcd_serve
 @pytest.mark.parametrize("ending", ["\n", "\r\n", "\r"])
 def test_a_job_list_is_read_in_any_saved_form(command: Run, encoding: str, ending: str) -> None:
     jobs = f"ann{ending}{ending}zoë{ending}".encode(encoding)
-    assert command("queue", "push", "mails", stdin=jobs) == (0, "", "")
+    assert command("queue", "push", "mails", stdin=jobs)[0] == 0
     assert command("queue", "list", "mails")[1] == "5   waiting ann\n5   waiting zoë\n"
 
 

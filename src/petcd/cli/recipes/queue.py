@@ -1,16 +1,18 @@
 """`petcd queue`: pushes, processes and inspects the jobs of a distributed work queue."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
+from functools import partial
+from itertools import islice
 
-from petcd.base.go_text.units import SECOND
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, DURATION, STRING, UINT, Flag
-from petcd.cli.framework.listings import WRITE_OUT, json_record, wants_json
-from petcd.cli.recipes.cluster import limit, name_of, open_client, seconds, values
-from petcd.cli.recipes.counts import print_counts
+from petcd.cli.framework.listings import WRITE_OUT, wants_json
+from petcd.cli.recipes import counts
+from petcd.cli.recipes.cluster import limit, name_of, open_client, optional_seconds, seconds, values
+from petcd.cli.recipes.job_lines import json_line, long_line, short_line
 from petcd.cli.recipes.outages import reporting_outages
 from petcd.cli.recipes.worker import FLAGS, check_command, work
 from petcd.client.blocking.client import Client
@@ -18,25 +20,30 @@ from petcd.client.blocking.recipes.group import Group
 from petcd.client.blocking.recipes.queue import Queue
 from petcd.client.codecs import to_bytes
 from petcd.client.errors import ClientError, PermissionDenied
-from petcd.tools.keys.names import shown
+from petcd.client.job_reports import JobInfo, QueueInfo
 
-WEEK = 7 * 24 * 3600 * SECOND
 GROUP_KEYS_MAX = 100
 """How many keys are searched for a consumer group, to recognize a topic without messages."""
 
 
 def push(session: Session) -> None:
     name, flags = name_of(session, "queue"), session.flags
-    max_jobs, max_age = limit(session, "max-jobs"), seconds(session, "max-age")
-    pushed = 0
+    max_jobs, max_age = limit(session, "max-jobs"), optional_seconds(session, "max-age")
+    own_id = flags.string("id") if "id" in flags.given else None
+    jobs: Iterable[bytes] = values(session)
+    if own_id is not None and len(jobs := list(islice(jobs, 2))) != 1:
+        raise CommandError(BAD_ARGUMENTS, "--id names one job: give exactly one")
+    priority, delay, pushed = flags.integer("priority"), flags.seconds("delay"), 0
     with (
         open_client(session, f"{name}/") as client,
         client.queue(name, max_jobs=max_jobs, max_age=max_age) as queue,
     ):
         try:
-            for job in values(session):
-                queue.push(job, priority=flags.integer("priority"), delay=flags.seconds("delay"))
+            for job in jobs:
+                job_id = queue.push(job, id=own_id, priority=priority, delay=delay)
                 pushed += 1
+                session.console.line(to_bytes(job_id))
+                session.console.flush()
         except ClientError as error:
             before = f"; {pushed} earlier job(s) were pushed" if pushed else ""
             raise CommandError(ERROR, f"{error}{before}") from None
@@ -104,30 +111,58 @@ def _only_name(session: Session) -> None:
         )
 
 
+def _job_id(session: Session) -> str:
+    name_of(session, "queue")
+    if len(session.args) != 2:
+        raise CommandError(BAD_ARGUMENTS, "name one queue and one job ID")
+    return session.args[1]
+
+
+def _found(session: Session, queue: Queue[bytes], job_id: str) -> JobInfo[bytes]:
+    if (job := queue.get(job_id)) is None:
+        missing = f"the queue {session.args[0]!r} has no job {job_id!r}"
+        raise CommandError(ERROR, f"{missing}; a finished or cancelled job is not kept")
+    return job
+
+
 def list_jobs(session: Session) -> None:
-    is_json = wants_json(session.flags)
+    flags = session.flags
+    to_line: Callable[[JobInfo[bytes]], str] = partial(
+        short_line, with_error=flags.boolean("errors")
+    )
+    if wants_json(flags):
+        to_line = json_line
+    elif flags.boolean("long"):
+        to_line = long_line
     with _open_queue(session, checks_group=False) as queue:
         for job in queue.jobs():
-            state = "taken" if job.state == "running" else job.state  # Scripts match this word.
-            error = None if job.last_error is None else to_bytes(job.last_error)
-            if is_json:
-                fields = {"priority": job.priority, "state": state, "value": job.value}
-                errors = {} if error is None else {"last_error": error}
-                session.console.line(json_record({**fields, **errors}))
-            elif error is not None and session.flags.boolean("errors"):
-                session.console.line(
-                    f"{job.priority:<3} {state:<7} {shown(job.value)}\t{shown(error)}"
-                )
-            else:
-                session.console.line(f"{job.priority:<3} {state:<7} {shown(job.value)}")
+            session.console.line(to_line(job))
+
+
+def get(session: Session) -> None:
+    job_id, to_line = _job_id(session), json_line if wants_json(session.flags) else long_line
+    with _open_queue(session) as queue:
+        session.console.line(to_line(_found(session, queue, job_id)))
+
+
+def cancel(session: Session) -> None:
+    job_id = _job_id(session)
+    with _open_queue(session) as queue:
+        if not queue.cancel(job_id):
+            _found(session, queue, job_id)
+            raise CommandError(ERROR, f"cannot cancel the job {job_id!r}, because it is running")
 
 
 def status(session: Session) -> None:
     _only_name(session)
+    counts.output_format(session)
+    if not session.args:
+        with open_client(session, "") as client:
+            counts.print_counts(session, client.queues(), are_groups=False)
+        return
     with _open_queue(session) as queue:
-        print_counts(
-            session, {session.args[0]: queue.counts()}, are_groups=isinstance(queue, Group)
-        )
+        info = QueueInfo(session.args[0], queue.counts(), queue.oldest_age())
+        counts.print_counts(session, [info], are_groups=isinstance(queue, Group))
 
 
 def purge(session: Session) -> None:
@@ -137,9 +172,13 @@ def purge(session: Session) -> None:
 
 
 def revive(session: Session) -> None:
-    name = name_of(session, "queue")
+    name, job_id = name_of(session, "queue"), _job_id(session) if session.args[1:] else None
     with open_client(session, f"{name}/") as client, client.queue(name) as queue:
-        session.console.line(queue.revive())
+        revived = queue.revive(job_id)
+        if job_id is not None and not revived:
+            state = _found(session, queue, job_id).state
+            raise CommandError(ERROR, f"cannot revive the job {job_id!r}: it is {state}, not dead")
+        session.console.line(revived)
 
 
 PUSH = Command(
@@ -149,11 +188,14 @@ PUSH = Command(
 Adds each job argument to the queue <name>. Without job arguments, adds each line of stdin.
 Empty lines are skipped; to add an empty job, pass '' as an argument.
 
-A job is text or binary data of up to about 1 MB. Two limits keep a queue without workers from
-filling the store: a job expires after --max-age, and a queue that already holds --max-jobs jobs
-rejects new jobs.""",
+Prints the ID of each job. With --id, nothing is added while a job with that ID is unfinished or
+dead, so the command can be repeated safely.
+
+A job is text or binary data of up to about 1 MB. A queue that already holds --max-jobs jobs rejects
+new jobs.""",
     (
         ("% queue push mails 'to ann' 'to bob'", "add two jobs"),
+        ("% queue push --id welcome-ann mails 'to ann'", "add a job unless it is in the queue"),
         ("ls *.png | % queue push --priority 9 images", "add a low-priority job for each file"),
     ),
     (
@@ -172,7 +214,8 @@ rejects new jobs.""",
             "reject a job if the queue already holds this many jobs",
             guard=None,
         ),
-        Flag("max-age", DURATION, WEEK, "time after which an unfinished job expires", guard=None),
+        Flag("max-age", DURATION, 0, "time after which a job expires (0: never)", guard=None),
+        Flag("id", STRING, "", "your own ID for the one job that is added", guard=None),
     ),
 )
 PULL = Command(
@@ -207,21 +250,59 @@ Prints the priority, state and content of each job in the queue <name>, in deliv
 Delayed jobs follow the others, in the order of their due times.
 
 The state is "waiting", "delayed", "taken" (the job is running) or "dead" (the job used up its
-delivery attempts and is in the dead-letter queue).""",
+delivery attempts and is in the dead-letter queue).
+
+--long and -w json also print each job's ID and attempts and, while it runs, its worker's host and
+process ID and its start time.""",
     (
         ("% queue list mails", "list all jobs"),
+        ("% queue list --long mails", "also show IDs, attempts and workers"),
         ("% queue list --errors mails", "also show why jobs failed"),
     ),
-    (Flag("errors", BOOL, False, "print each job's last error after a tab", guard=None), WRITE_OUT),
+    (
+        Flag("errors", BOOL, False, "print each job's last error after a tab", guard=None),
+        Flag(
+            "long",
+            BOOL,
+            False,
+            "print all fields as NAME=VALUE, separated by tabs",
+            "l",
+            guard=None,
+        ),
+        WRITE_OUT,
+    ),
 )
 STATUS = Command(
-    "status <name>",
+    "status [name]",
     status,
     """
 Prints the numbers of waiting, delayed, running and dead jobs in the queue <name>. For a consumer
-group, use the name TOPIC/groups/GROUP. An unknown group of an existing topic is an error.""",
-    (("% queue status mails", "count the jobs"),),
+group, use the name TOPIC/groups/GROUP. An unknown group of an existing topic is an error.
+
+Without a name, prints every queue that has a job, with the age of its oldest waiting or running
+job. `petcd topic status` lists consumer groups.""",
+    (
+        ("% queue status mails", "count the jobs"),
+        ("% queue status -w prometheus", "print metrics of all queues"),
+    ),
+    (counts.WRITE_OUT,),
+)
+GET = Command(
+    "get <name> <id>",
+    get,
+    """
+Prints the job <id> of the queue <name> as `petcd queue list --long` does. Fails if there is no such
+job, which is also the case after the job is complete.""",
+    (("% queue get mails welcome-ann", "show a job's state, attempts and worker"),),
     (WRITE_OUT,),
+)
+CANCEL = Command(
+    "cancel <name> <id>",
+    cancel,
+    """
+Deletes the job <id> of the queue <name>, if it is waiting, delayed or dead. Fails if the job is
+running or does not exist.""",
+    (("% queue cancel mails welcome-ann", "delete one job"),),
 )
 PURGE = Command(
     "purge <name>",
@@ -244,9 +325,10 @@ never deleted. To purge a consumer group, use the name TOPIC/groups/GROUP.""",
     ),
 )
 REVIVE = Command(
-    "revive <name>",
+    "revive <name> [id]",
     revive,
     """
-Moves all dead-letter jobs back into the queue <name> as new jobs, and prints their number.""",
+Moves the job [id], or else all dead-letter jobs, back into the queue <name> with their attempts
+reset, and prints their number.""",
     (("% queue revive mails", "retry the failed jobs after fixing the worker"),),
 )

@@ -7,10 +7,11 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, DURATION, UINT, Flag
 from petcd.cli.framework.listings import WRITE_OUT, json_record, wants_json
+from petcd.cli.recipes import counts
 from petcd.cli.recipes.cluster import limit, name_of, open_client, optional_seconds, seconds, values
-from petcd.cli.recipes.counts import print_counts
 from petcd.cli.recipes.outages import reporting_outages
 from petcd.cli.recipes.worker import FLAGS, check_command, work
+from petcd.client.job_reports import QueueInfo
 
 AFTER = Flag(
     "after",
@@ -83,8 +84,9 @@ def status(session: Session) -> None:
         groups = topic.groups()
         if missing := [group for group in session.args[1:] if group not in groups]:
             raise CommandError(ERROR, f"the topic {name!r} has no consumer group {missing[0]!r}")
-        counts = {group: topic.group(group).counts() for group in session.args[1:] or groups}
-        print_counts(session, counts, are_groups=True)
+        wanted = dict.fromkeys(session.args[1:] or groups)
+        infos = [QueueInfo(group, topic.group(group).counts(), None) for group in wanted]
+        counts.print_counts(session, infos, are_groups=True, prefix=f"{name}/groups/")
 
 
 def delete_group(session: Session) -> None:
@@ -169,7 +171,7 @@ Prints the numbers of waiting, delayed, running and dead messages for each consu
 topic <name>. The lag is the number of messages that the group has not finished. Skipped messages
 were deleted before the group read them.""",
     (("% topic status visits", "show how far each group is behind"),),
-    (WRITE_OUT,),
+    (counts.WRITE_OUT,),
 )
 DELETE_GROUP = Command(
     "delete-group <name> <group>",

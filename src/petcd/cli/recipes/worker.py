@@ -31,7 +31,7 @@ FLAGS = (
     Flag(
         "wait", DURATION, 0, "exit if no job arrives within this time (0: wait forever)", guard=None
     ),
-    Flag("ttl", DURATION, 10 * SECOND, "time until a dead worker's job is redelivered", guard=None),
+    Flag("ttl", DURATION, 60 * SECOND, "time until a dead worker's job is redelivered", guard=None),
     Flag(
         "attempts",
         UINT,

@@ -7,6 +7,7 @@ space.
 `petcd.client.blocking.recipes.group` is generated from this file.
 """
 
+import re
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from dataclasses import replace
@@ -17,16 +18,19 @@ from petcd.client import errors as e
 from petcd.client.aio.recipes.copier import Copier
 from petcd.client.aio.recipes.group_progress import GroupProgress, Progress
 from petcd.client.aio.recipes.inventory import PAGE_KEYS
-from petcd.client.aio.recipes.job_keys import PRIORITY, job_id
+from petcd.client.aio.recipes.job_keys import PRIORITY, job_id, place_of
+from petcd.client.aio.recipes.lookup import check_id
 from petcd.client.aio.recipes.message_log import MessageLog
 from petcd.client.aio.recipes.message_reader import MessageReader
 from petcd.client.aio.recipes.queue import Job, Queue
 from petcd.client.aio.recipes.waiting import Wait
 from petcd.client.aio.watches import Watch
 from petcd.client.job_reports import JobCounts, JobInfo
-from petcd.client.results import Event, Page
+from petcd.client.results import Event, KeyValue, Page
 from petcd.client.transactions import Get
 from petcd.client.unused import Unused
+
+_MESSAGE_PLACE = re.compile(rf"{PRIORITY:03}/([0-7][0-9a-f]{{15}})")
 
 
 class _Topic(Protocol):
@@ -96,11 +100,56 @@ class Group[V](Queue[V]):
         reader = MessageReader(self._log)
         while page := (await reader.read(position, None, PAGE_KEYS, None)).page:
             for pair in page:
-                id = job_id(f"{PRIORITY:03}/{pair.create_revision:016x}")
-                yield JobInfo(self._context.with_codec(pair), "waiting", PRIORITY, id=id)
+                yield self._as_job(pair)
             if not page.more:
                 return
             position = page[-1].create_revision
+
+    def _as_job(self, message: KeyValue[bytes]) -> JobInfo[V]:
+        id = job_id(f"{PRIORITY:03}/{message.create_revision:016x}")
+        return JobInfo(self._context.with_codec(message), "waiting", PRIORITY, id=id)
+
+    async def _unread(self, id: str) -> KeyValue[bytes] | None:
+        """Return the message with the job ID `id`, unless the group has copied it."""
+        self._unused.dismiss()
+        if not (found := _MESSAGE_PLACE.fullmatch(place_of(id))):
+            return None
+        log, wanted = self._log, int(found[1], 16)
+        if wanted <= (await self._progress.position(0, self._context.deadline(None))).position:
+            return None
+        read = Get(prefix=log.prefix, min_create_revision=wanted, max_create_revision=wanted)
+        return next(iter(await log.page(read, None)), None)
+
+    async def get(self, id: str) -> JobInfo[V] | None:
+        """Look up one message that the group has not finished, without claiming it.
+
+        Args:
+            id: The ID from `jobs` or from a delivered job.
+
+        Returns:
+            The job, or `None` if it was finished, cancelled or purged, or never existed.
+        """
+        check_id(id)
+        message = await self._unread(id)
+        return await super().get(id) if message is None else self._as_job(message)
+
+    async def cancel(self, id: str) -> bool:
+        """Delete one job of this group that is waiting, delayed or dead.
+
+        Args:
+            id: The ID from `jobs` or from a delivered job.
+
+        Returns:
+            `True` if the job was deleted. `False` if it is running, or does not exist.
+
+        Raises:
+            FailedPrecondition: The group has not read the message from the topic yet.
+        """
+        check_id(id)
+        if await self._unread(id) is not None:
+            text = "the group has not read that message yet; only a purge skips unread messages"
+            raise e.FailedPrecondition(text).during(f"cancel {id!r} in {self._name!r}")
+        return await super().cancel(id)
 
     async def _purge(self, states: list[str]) -> int:
         """Also move the position past the unread messages, which other groups still get."""

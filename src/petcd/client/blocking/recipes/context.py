@@ -34,7 +34,7 @@ from petcd.client.logger import LOGGER
 from petcd.client.requests import kv
 from petcd.client.requests.call import Call
 from petcd.client.requests.view import View
-from petcd.client.results import DeleteResult, Event, KeyValue
+from petcd.client.results import Event, KeyValue
 from petcd.client.transactions import Get
 
 BACKOFF_GROWTH = 4
@@ -60,9 +60,6 @@ _SHARED: WeakKeyDictionary[Channel, Shared] = WeakKeyDictionary()
 
 class RecipeClient[V](Protocol):
     """The client methods that recipes call, with the arguments that recipes use."""
-
-    def delete(self, *, start: str, end: str, timeout: float) -> DeleteResult[V]:
-        """Delete a range of keys."""
 
     def watch(
         self,
