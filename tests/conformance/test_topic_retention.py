@@ -79,6 +79,17 @@ def test_a_topic_deletes_only_what_all_groups_have_read(client: petcd.Client) ->
         assert retained(client) == list("cdf")
 
 
+def test_a_group_cannot_collect_dead_messages_without_limit(client, monkeypatch) -> None:
+    monkeypatch.setattr("petcd.client.blocking.recipes.retention.GROUP_JOBS_MAX", 5)
+    with client.topic("t", capacity=2) as topic, topic.group("g") as group:
+        for _ in range(6):
+            topic.publish("poison")
+            assert group.pull(0).dead_letter("broken")
+        with pytest.raises(errors.ResourceExhausted, match="'g' has at least 5 unfinished or dead"):
+            topic.publish("poison")
+        assert group.purge("dead") == 6 and topic.publish("accepted")
+
+
 def test_a_group_that_is_created_during_a_publish_loses_nothing(client: petcd.Client) -> None:
     once = RecipeContext.once
 

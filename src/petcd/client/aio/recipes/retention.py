@@ -12,6 +12,7 @@ rejection is not atomic with the publish, so concurrent publishes can exceed `ca
 `petcd.client.blocking.recipes.retention` is generated from this file.
 """
 
+from collections.abc import Iterable
 from itertools import takewhile
 from shlex import join
 from typing import Any, NamedTuple
@@ -26,6 +27,9 @@ from petcd.client.requests import txn
 from petcd.client.transactions import Comparison, Delete, Get, Key, Txn
 
 CAPACITY = 10_000
+GROUP_JOBS_MAX = 100_000
+"""A group whose consumers fail keeps a copy of each message that it reads. With this many copies,
+it counts as not having read any message. The number is the default `max_jobs` of a queue."""
 SPARE_SHARE = 0.02
 """A publisher does not delete old messages on every publish. It waits until the topic exceeds its
 limit by this share."""
@@ -76,18 +80,27 @@ class Retention:
                 f"have read; grant read permission on the prefix {self._groups.prefix!r}, or set "
                 "max_messages to delete the oldest messages regardless"
             )
-        if not positions:
+        if crowded := await self._crowded(positions, until):
+            group, problem = crowded[0], f"at least {GROUP_JOBS_MAX} unfinished or dead messages"
+            advice = "finish, revive or purge them"
+        elif not positions:
             return ""
-        slowest = min(positions, key=positions.__getitem__)
-        unread = await self._log.count_after(positions[slowest], 0, until)
-        if unread < self._limit.messages:
-            return ""
+        else:
+            group = min(positions, key=positions.__getitem__)
+            unread = await self._log.count_after(positions[group], 0, until)
+            if unread < self._limit.messages:
+                return ""
+            problem = f"{unread} unread messages (capacity={self._limit.messages})"
+            advice = "run the group's consumers"
         topic = to_text(self._context.raw.key(self._log.name))
         return (
-            f"the topic is full, because the consumer group {slowest!r} has {unread} unread "
-            f"messages (capacity={self._limit.messages}); run the group's consumers, or delete the "
-            f"group with: {join(['petcd', 'topic', 'delete-group', topic, slowest])}"
+            f"the topic is full, because the consumer group {group!r} has {problem}; {advice}, or "
+            f"delete the group with: {join(['petcd', 'topic', 'delete-group', topic, group])}"
         )
+
+    async def _crowded(self, names: Iterable[str], until: float) -> list[str]:
+        """Return the groups that have too many jobs."""
+        return [x for x in names if await self._groups.count_jobs(x, until) >= GROUP_JOBS_MAX]
 
     async def trim(self, calls: list[None], until: float) -> list[None]:
         """Delete the oldest messages, if the topic is over its limit after these publishes."""
@@ -104,6 +117,8 @@ class Retention:
         keys, when = list(oldest)[: max(int(oldest.count - limit.messages), 0)], list[Comparison]()
         if keys and limit.spares_unread:
             groups = await self._groups.read(until)
+            if await self._crowded(groups.positions, until):
+                return calls  # The topic stays over its limit, so `rejection` checks the groups.
             read = min(groups.positions.values(), default=oldest.revision)
             if keys := list(takewhile(lambda pair: pair.create_revision <= read, keys)):
                 deleted = Key(start=log.prefix, end=keys[-1].key + "\0")

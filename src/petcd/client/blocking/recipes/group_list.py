@@ -4,13 +4,15 @@
 
 A group exists while it has the key `TOPIC/groups/GROUP/position`. There is no other list that could
 disagree with these keys. The creation of a group also rewrites `TOPIC/writers/groups`, so that a
-publisher can delete messages on the condition that it knows all groups.
+publisher can delete messages on the condition that it knows all groups. A role without that key
+can still create a group, which can then miss the deletion of messages that is under way.
 """
 
 import re
 from typing import Any, NamedTuple
 
 from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.job_keys import QueueKeys
 from petcd.client.blocking.recipes.message_log import MessageLog
 from petcd.client.codecs import to_bytes
 from petcd.client.requests import txn
@@ -52,6 +54,12 @@ class GroupList:
                     positions[key[len(self.prefix) : -len(_POSITION)]] = int(stored[0].raw_value)
             start = _after(page[-1].key) if page.more else ""
         return Groups(positions, Key(log.new_groups).revision < began + 1)
+
+    def count_jobs(self, name: str, until: float) -> int:
+        """Count the messages that a group has copied and not finished, including dead ones."""
+        keys = QueueKeys(self.prefix + name)
+        counting = [Get(prefix=prefix, count_only=True) for prefix in (keys.jobs, keys.dead)]
+        return sum([(self._log.page(wanted, until)).count for wanted in counting])
 
     def delete(self, name: str, until: float) -> bool:
         """Delete a group with its jobs, and return whether it existed. Raises ClientError."""

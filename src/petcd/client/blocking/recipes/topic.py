@@ -121,7 +121,8 @@ class Topic[V](Stateful):
             The message's position.
 
         Raises:
-            ResourceExhausted: A consumer group has `capacity` unread messages. The error names it.
+            ResourceExhausted: A consumer group has `capacity` unread messages, or 100,000
+                unfinished or dead ones. The error names the group.
             OutcomeUnknown: The write could not be confirmed in time. It may have been applied.
         """
         until = self._context.deadline(timeout)
