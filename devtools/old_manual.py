@@ -27,7 +27,14 @@ class Change(NamedTuple):
 
 
 # The changelog names each change of a page.
-CHANGES: tuple[Change, ...] = ()
+CHANGES = (
+    Change(
+        "the v2 `auth enable` no longer creates the role `guest`, so there is nothing to revoke",
+        "docs/reference/v2.md",
+        "ETCDCTL_API=2 etcdctl -u root:PASSWORD role revoke guest --path '/*' --rw\n",
+        "",
+    ),
+)
 
 TESTS = (
     "tests/smoke/test_curl_page.py",
