@@ -9,6 +9,7 @@ from faults.lifecycle.site import DATA_VOLUME, LOAD_INTERVAL_S, Site
 from testkit.hosts import manual
 from testkit.hosts.image import DEBIAN_ETCD
 
+SETTINGS = "/etc/etcd/etcd.conf"
 _MEMBERS = "--member m1=10.0.0.1,m2=10.0.0.2,m3=10.0.0.3"
 _KEEP_COPY = "cp -a petcd-tls first-copy"
 
@@ -43,8 +44,15 @@ def add_production_setup(site: Site) -> None:
     """Installs a cluster that has only TLS, and adds the production setup."""
     site.prepare_all()
     site.run(site.operator, f"petcd init {_MEMBERS}")
-    admin.apply(site, "petcd apply")
+    for name, host in site.members.items():
+        copy = f"tar -C petcd-tls/members -c {name} | ssh {host.address} sudo tar -C /etc/etcd -x"
+        site.run(site.operator, copy)
+        host.write(SETTINGS, f'ETCD_CONFIG_FILE="/etc/etcd/{name}/etcd.yaml"\n')
+        site.run(host, "chown -R etcd: /etc/etcd; systemctl enable --now --no-block etcd")
     site.cluster.start_load("root", LOAD_INTERVAL_S)
+    for host in site.members.values():
+        host.wait_for("systemctl is-active etcd")
+    site.deliver(site.operator)
 
     heading = "Add the production setup to a TLS cluster"
     describe, apply, *authentication = admin.commands(heading, limit=6)
