@@ -285,6 +285,35 @@ def test_workers_of_two_releases_finish_each_job_once(
         new(f"assert {queue}.counts() == petcd.JobCounts(0, 0, 0, 0)")
 
 
+def test_a_released_worker_keeps_the_ids_of_jobs(released, server: Server) -> None:
+    endpoint = emptied(server)
+    with petcd.Client(endpoint, timeout=30) as client, client.queue("name") as queue:
+        ids = [queue.push(name, id=name) for name in ("done", "delayed", "dead")]
+        with forked(released, endpoint) as old:
+            old("queue = client.queue('name'); assert queue.pull(0).done()")
+            old("assert queue.pull(0).again(600) and queue.pull(0).dead_letter()")
+        assert [queue.push("new", id=each) for each in ids] == ids
+        found = [(job.value, job.state) for job in map(queue.get, ids)]
+        assert found == [("new", "waiting"), ("delayed", "delayed"), ("dead", "dead")]
+
+
+@pytest.mark.parametrize("kind", ["queue", "group"])
+def test_the_jobs_of_a_released_client_no_longer_expire(released, kind: str) -> None:
+    write = "queue('name').push" if kind == "queue" else "topic('name').publish"
+    opened = (
+        "client.queue('name')" if kind == "queue" else "client.topic('name').group('g', after=0)"
+    )
+    with petcd.Server() as server, server.client(timeout=30) as client:
+        with forked(released, server.endpoint) as old:
+            old(f"[client.{write}(str(n)) for n in range(30)]; queue = {opened}")
+            old("assert queue.pull(0).dead_letter('why') and queue.pull(0).again(9 * 86400)")
+        with eval(opened) as queue:
+            assert queue.pull(0).done()
+        server.clock.advance(8 * 86400)
+        assert eval(opened).counts() == petcd.JobCounts(27, 1, 0, 1)
+        assert [job.last_error for job in eval(opened).jobs()][-1] == "why"
+
+
 @pytest.mark.parametrize("old", "ab")
 @pytest.mark.parametrize("recipe", SHARED)
 def test_both_versions_share_a_recipe(
