@@ -213,7 +213,8 @@ def test_concurrent_calls_of_a_client_share_transactions(endpoint: str, cost: Co
             async with client.queue("shared-queue", max_jobs=120) as queue:
                 pushes = [queue.push(str(number)) for number in range(200)]
                 outcomes = await asyncio.gather(*pushes, return_exceptions=True)
-            assert outcomes[:120] == [None] * 120 and cost["requests"] < 25
+            assert len({x for x in outcomes[:120] if isinstance(x, str)}) == 120
+            assert cost["requests"] < 25
             assert all(isinstance(each, petcd.errors.ResourceExhausted) for each in outcomes[120:])
             jobs = await client.range(prefix="shared-queue/jobs/")
             assert [job.value for job in jobs] == [str(number) for number in range(120)]

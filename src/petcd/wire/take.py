@@ -1,4 +1,4 @@
-"""Messages of `petcd.Claims`, whose Take claims the first free key of a range, or waits for one.
+"""Messages of the Claims service, whose Take claims the first free key of a range, or waits.
 
     source_prefix + X    a source key
     claim_prefix + X     its twin; the source key is free while the twin is absent or has no lease

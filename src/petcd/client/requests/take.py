@@ -1,4 +1,4 @@
-"""Builds the requests of `petcd.Claims`: a claim that the member chooses, and the member's time."""
+"""Builds the requests of the Claims service: a claim that the member chooses, and its time."""
 
 from collections.abc import Sequence
 from functools import partial

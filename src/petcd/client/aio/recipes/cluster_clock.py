@@ -12,7 +12,7 @@ from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.requests.take import Moment, now
 
 UNIMPLEMENTED_S = 60
-"""How long a client works without the service `petcd.Claims` before it tries that service again."""
+"""How long a client works without the Claims service before it tries that service again."""
 
 
 def has_claims_service(context: RecipeContext[Any]) -> bool:

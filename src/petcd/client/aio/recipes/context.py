@@ -52,7 +52,7 @@ class Shared:
         self.highest_token = 0
         """The highest fencing token of a lock or a leadership that the client has held."""
         self.take_unimplemented_until = -inf
-        """Until when queues assume that the member lacks the service `petcd.Claims`."""
+        """Until when queues assume that the member lacks the Claims service."""
 
 
 _SHARED: WeakKeyDictionary[Channel, Shared] = WeakKeyDictionary()

@@ -1,4 +1,4 @@
-"""A claimed job, as a worker sees it. `claims` ends the delivery, and `queue` describes the keys.
+"""A claimed job. `claims` ends its delivery, and `queue` describes the keys.
 
 `petcd.client.blocking.recipes.job` is generated from this file.
 """

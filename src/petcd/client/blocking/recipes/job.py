@@ -1,6 +1,6 @@
 # Generated from petcd/client/aio/recipes/job.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m devtools.generators.blocking
-"""A claimed job, as a worker sees it. `claims` ends the delivery, and `queue` describes the keys."""
+"""A claimed job. `claims` ends its delivery, and `queue` describes the keys."""
 
 from collections.abc import Callable
 from functools import partial
