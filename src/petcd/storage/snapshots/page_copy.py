@@ -38,8 +38,8 @@ format read these bytes as an excessive message length, and reject the request."
 DATA_BYTES_MIN = 16 << 20
 # A copy omits free pages but keeps sparse ones, which take network time and the receiver's space.
 SIZE_RATIO_MAX = 1.5
-# Only the C extension of py-lmdb 3 is tested to let other threads use the database during a copy.
-_CAN_COPY: Final = lmdb.__version__.startswith("3.") and "cffi" not in lmdb.Environment.__module__
+# Only the C extension of py-lmdb is tested to let other threads use the database during a copy.
+_CAN_COPY: Final = "cffi" not in lmdb.Environment.__module__
 
 
 def should_copy_pages(space: FileSpace) -> bool:

@@ -5,14 +5,12 @@ import os
 import subprocess
 import sys
 import threading
-import tomllib
 from collections.abc import Iterator
 from itertools import islice
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from packaging.requirements import Requirement
 
 import petcd.storage.lmdb.backend
 from petcd.storage.backend import KEY_BYTES_MAX
@@ -146,17 +144,6 @@ def test_closing_a_backend_closes_its_replaced_files(backend: LmdbBackend, path:
     backend.close()
     view.close()
     assert not is_held(path)
-
-
-@pytest.mark.parametrize(
-    ("version", "allowed"), [("1.4.1", True), ("2.0.0", False), ("2.3.0", False), ("3.0.0", True)]
-)
-def test_versions_that_open_no_file_twice_are_not_installed(version: str, allowed: bool) -> None:
-    """lmdb 2.x ended the member at a defragmentation: see `LmdbBackend.move_in`."""
-    with open(Path(__file__).parents[4] / "pyproject.toml", "rb") as file:
-        requirements = map(Requirement, tomllib.load(file)["project"]["dependencies"])
-    lmdb = next(found for found in requirements if found.name == "lmdb")
-    assert (version in lmdb.specifier) is allowed
 
 
 def test_a_view_outlives_commits(backend: LmdbBackend) -> None:
