@@ -104,20 +104,20 @@ def test_no_page_recommends_a_copy_that_deletes() -> None:
     assert not [line for line in lines if deleting.search(line) and "never" not in line.lower()]
 
 
-def test_the_invariants_that_the_guarantees_name_exist_in_the_simulator() -> None:
-    sources = "".join(path.read_text() for path in ROOT.glob("sim/**/*.py"))
-    rows = re.findall(r"^\|.*", (DOCS / "reference/guarantees.md").read_text(), re.MULTILINE)
-    named = [name for row in rows for name in re.findall(r'"(.+?)"', row.split("|")[3])]
-    assert named and not [name for name in named if name not in sources]
+def rows_of(page: Path) -> list[list[str]]:
+    rows = re.findall(r"^\| (?!Guarantee |---)(.*)\|$", page.read_text(), re.MULTILINE)
+    return [[cell.strip() for cell in row.split("|")] for row in rows]
 
 
-def test_every_guarantee_names_tests_that_exist() -> None:
+def test_every_guarantee_names_its_invariants_its_seeded_bug_and_its_tests() -> None:
+    simulator = "".join(path.read_text() for path in ROOT.glob("sim/**/*.py"))
     sources = "".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
     defined = set(re.findall(r"def (test_\w+)", sources))
-    page = (DOCS / "reference/guarantees.md").read_text()
-    rows = re.findall(r"^\| (?!Guarantee |---).*", page, re.MULTILINE)
-    assert rows
-    for row in rows:
-        named = set(re.findall(r"`(test_\w+)`", row))
-        assert named, f"no test shows this guarantee: {row}"
-        assert not named - defined
+    checks = rows_of(ROOT / "contributing/guarantee-checks.md")
+    promised = [row[0] for row in rows_of(DOCS / "reference/guarantees.md")]
+    assert promised and promised == [row[0] for row in checks]
+    for guarantee, invariants, bug, tests in checks:
+        assert all(name in simulator for name in re.findall(r'"(.+?)"', invariants)), guarantee
+        has_bug = (ROOT / "sim/mutations" / f"{bug.strip('`')}.patch").exists()
+        assert has_bug or invariants == "Not simulated", guarantee
+        assert set() < set(re.findall(r"`(test_\w+)`", tests)) <= defined, guarantee
