@@ -79,8 +79,11 @@ class Promise[ResultT]:
         return True
 
     def __await__(self) -> Generator[Any, Any, ResultT]:
-        result: ResultT = yield self
-        return result
+        # An error is sent, and not thrown: mypyc forwards `throw` with a deprecated signature.
+        outcome: ResultT | Exception = yield self
+        if isinstance(outcome, Exception):
+            raise outcome
+        return outcome
 
 
 class Tasks:
@@ -179,10 +182,7 @@ class Tasks:
                     return
                 value, awaited._outcome = awaited._outcome, None
             try:
-                if isinstance(value, Exception):
-                    awaited = operation.throw(value)
-                else:
-                    awaited = operation.send(value)
+                awaited = operation.send(value)
                 continue
             except StopIteration as stop:
                 outcome = stop.value

@@ -14,7 +14,7 @@ from importlib.util import find_spec
 HOT: dict[str, tuple[str, ...]] = {
     "base": ("crc", "memory_budget", "scheduler", "steps", "task_start"),
     "base/go_text": ("json_strings",),
-    "wire": ("varint", "walking", "stepwise", "stamp", "canonical"),
+    "wire": ("varint", "walking", "stepwise", "stamp", "canonical", "outlines"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_txn", "hot_client", "v2hot"),
     "core/auth": ("access", "key_ranges", "permissions", "simple_tokens"),
     "core/member": ("apply", "member", "meta", "quota"),
@@ -60,7 +60,7 @@ HOT: dict[str, tuple[str, ...]] = {
         "keys", "responses", "go_json", "keys_request", "form", "endpoints", "listing_chunks",
         "listing", "listings",
     ),
-    "api/v3": ("kv", "proposing", "callers"),
+    "api/v3": ("kv", "proposing", "callers", "take", "take_sources", "take_transactions"),
     "server": ("runtime",),
     "server/backup": ("recorder",),
     "server/cycle": (
