@@ -52,6 +52,7 @@ def test_only_an_explicit_max_age_deletes_jobs(server, client) -> None:
 def test_jobs_lose_the_default_lease_of_an_earlier_release(server, client, user, jobs) -> None:
     week, explicit = (client.lease(ttl, renew=False) for ttl in (WEEK_TTL, DAY))
     stored = {f"q/jobs/005/{number:016x}": str(number) for number in range(jobs)}
+    stored |= {f"q/dead/005/{number}": f"dead {number}" for number in range(30)}
     stored |= {"q/dead/005/a": "dead", "q/writers/last-errors/005/a": "why"}
     if jobs:
         stored[f"q/jobs/later/{10**13 - 1}/005/b~2.7"] = "delayed"

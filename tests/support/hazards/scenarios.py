@@ -369,10 +369,13 @@ class Queue(Scenario):
         await gives_up(self.open(hasty, self.name).size)
 
     async def recover(self, client):
-        assert self.held.lost
-        self.losses.append(self.held)
-        async with self.open(self.rival, self.name) as queue, await queue.pull(WAIT_S) as job:
-            assert (job.value, job.attempts) == ("job", 2)
+        async with self.open(self.rival, self.name) as queue:
+            while not (job := await queue.pull(0.2)):
+                if not self.held.lost:  # The claim has survived, and the worker has resumed it.
+                    await self.verify(client)
+                    return
+            self.losses.append(self.held)
+            assert (job.value, job.attempts) == ("job", 2) and await job.done()
         assert not await self.held.done()
 
     async def start_over(self, client):

@@ -6,7 +6,9 @@ Only its TTL shows that a lease came from that default. An explicit week of thos
 the same, so a queue object that has a `max_age` itself detaches nothing.
 
 A queue object looks at the leases of the `tally` and of the first dead job. If one of them is such
-a lease, the object moves all jobs that are not running, a part of them in each push or pull.
+a lease, the object moves all jobs that are not running, a part of them in each push or pull. It
+moves the first dead job last, so that the next check repeats a scan that did not finish. A conflict
+ends the scan, so the workers do not all copy the same jobs into the log.
 """
 
 from collections.abc import Iterable
@@ -63,8 +65,7 @@ class WeekLeases:
         if not self._is_enabled:
             return
         try:
-            if not self.rest and self._is_needed(list(counted), until):
-                self.rest = self._keys.jobs
+            self.rest = self.rest or self._first_key(list(counted), until)
             while self.rest and self._context.io.now() < stop_at:
                 self.rest = self._detach_page(self.rest, until)
         except (
@@ -73,12 +74,13 @@ class WeekLeases:
         ):  # Another client, or a later check, does it.
             self.rest = ""
 
-    def _is_needed(self, counted: list[int], until: float) -> bool:
-        for lease in counted:
-            if self.kept(lease, until) != lease:
-                return True
+    def _first_key(self, counted: list[int], until: float) -> str:
+        """Return where a scan starts, or "" if none is needed."""
         dead = self._read(Get(prefix=self._keys.dead, limit=1), until)
-        return bool(dead) and self.kept(dead[0].lease, until) != dead[0].lease
+        for lease in [*counted, *(job.lease for job in dead)]:
+            if self.kept(lease, until) != lease:
+                return dead[0].key + "\0" if dead else self._keys.jobs
+        return ""
 
     def _detach_page(self, start: str, until: float) -> str:
         """Detach the jobs of one page, and return the start of the next page, or "" at the end."""
@@ -91,14 +93,14 @@ class WeekLeases:
             claims = Get(start=keys.claim(jobs[0].key), end=keys.claim(jobs[-1].key) + "\0")
             running = {claim.key for claim in self._read(claims, until) if claim.lease}
             jobs = [job for job in jobs if keys.claim(job.key) not in running]
-        if jobs:
-            self._move(jobs, until)
+        if (jobs and not self._move(jobs, until)) or start == keys.dead:
+            return ""
         if len(page) == PAGE_JOBS:
             return page[-1].key + "\0"
-        return "" if is_dead else keys.dead
+        return keys.jobs if is_dead else keys.dead
 
-    def _move(self, jobs: list[KeyValue[bytes]], until: float) -> None:
-        """Move the jobs together, or else each job that is unchanged. A claim changes its job."""
+    def _move(self, jobs: list[KeyValue[bytes]], until: float) -> bool:
+        """Move the jobs. Return False if one has changed, for example through a claim."""
         keys = self._keys
         when = [Key(job.key).revision == job.revision for job in jobs]
         then: list[Operation] = []
@@ -114,16 +116,13 @@ class WeekLeases:
         counted = [job.lease for job in jobs if job.key.startswith(keys.jobs)]
         for lease in dict.fromkeys(counted):
             rest += keys.counting(lease, -counted.count(lease))
-        try:
-            self._send(Txn(when, then + rest), until)
-        except e.InvalidArgument:  # The transaction exceeds a limit of the server.
-            if jobs[1:]:
-                self._move(jobs[: len(jobs) // 2], until)
-                self._move(jobs[len(jobs) // 2 :], until)
-            else:
-                with suppress(e.InvalidArgument):
-                    if self._send(Txn(when, then), until):
-                        self._send(Txn([], rest), until)
+        with suppress(e.InvalidArgument):  # The transaction can exceed a limit of the server.
+            return self._send(Txn(when, then + rest), until)
+        if half := len(jobs) // 2:
+            return self._move(jobs[:half], until) and self._move(jobs[half:], until)
+        with suppress(e.InvalidArgument):  # A job above a lowered limit must not fail the caller.
+            return self._send(Txn(when, then), until) and self._send(Txn([], rest), until)
+        return True
 
     def _send(self, wanted: Txn, until: float) -> bool:
         call = txn.transaction(self._context.raw, wanted)
