@@ -1,11 +1,13 @@
-"""`petcd dump`, `load`, `tree` and `diff` do on the real etcd what they do on petcd."""
+"""`petcd dump`, `load`, `tree`, `diff` and `config` do on the real etcd what they do on petcd."""
 
 import pytest
 
 import petcd
 from petcd.cli import petcd_runner as program
+from petcd.cli.keys import config
 from tests.support.comparison.etcdctl_runs import StartServer
 from tests.support.tools.commands import run
+from tests.support.tools.config_site import ConfigSite
 
 pytestmark = pytest.mark.real_etcd
 
@@ -42,3 +44,31 @@ def test_keys_round_trip_through_etcd_with_dump_and_load(
     nodes += b'{"key":"/a/b","value":"1"}\n{"end":true}\n'
     assert command(real, "load", "-", stdin=nodes)[1].startswith("loaded: 2 new")
     assert command(real, "dump", "--api=2")[1].split("\n")[1:] == nodes.decode().split("\n")[1:]
+
+
+def test_config_apply_and_rollback_are_atomic_on_etcd(
+    start_server: StartServer, tmp_path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    endpoint = f"127.0.0.1:{start_server('etcd').port}"
+    old = {f"k{number}": "1" for number in range(5000)}
+    new = {f"k{number}": str(number % 2) for number in range(200, 5200)}
+    with petcd.Client(endpoint) as client:
+        site = ConfigSite(client, endpoint, tmp_path, "/app/")
+        assert site.apply(old).out.endswith("applied at revision 2\n")
+        assert (site.apply(new).code, site.content(), site.revision) == (0, new, 3)
+        assert (site.run("rollback", "--yes").code, site.content()) == (0, old)
+        for count in (2, 5):
+            assert (
+                "--max-request-bytes" in site.apply(dict.fromkeys(range(count), "x" * 900_000)).err
+            )
+        write = config.write
+
+        def delete_and_write(*arguments, **options):
+            client.delete("/app/k4999")
+            return write(*arguments, **options)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(config, "write", delete_and_write)
+            assert "another client changed" in site.apply(new, "--if-revision=4").err
+        assert site.revision == 5
+        assert (site.run("rollback", "--yes").code, site.content()) == (0, old)

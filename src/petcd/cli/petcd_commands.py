@@ -152,8 +152,11 @@ ROOT = Group(
             Entry("dns", "Serve DNS records for registered services", "petcd.cli.dns:DNS"),
             Group(
                 "config",
-                "Generate configuration files from keys",
+                "Apply configuration files to keys, and generate files from keys",
                 (
+                    Entry("diff", "Compare files with a prefix", _KEYS + "config:DIFF"),
+                    Entry("apply", "Make a prefix equal to files", _KEYS + "config:APPLY"),
+                    Entry("rollback", "Undo changes of a prefix", _KEYS + "config:ROLLBACK"),
                     Entry(
                         "render",
                         "Write an application's files from keys (confd templates)",

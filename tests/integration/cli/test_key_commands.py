@@ -120,7 +120,7 @@ def test_an_interrupted_load_prints_how_to_resume(
         client.put(key, b"1")
     dump = command("dump")[1].encode()
     client.delete(prefix="")
-    put, puts = load.Loader.put, iter([True, True])
+    put, puts = load.Loader.put, iter([True] * 3)  # The first call finds the whole dump too large.
 
     def interrupted(*arguments: object) -> None:
         if not next(puts, False):

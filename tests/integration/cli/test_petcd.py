@@ -27,6 +27,7 @@ PETCD = [sys.executable, "-m", "petcd.cli.petcd"]
 SECTIONS = ["NAME", "USAGE", "DESCRIPTION", "EXAMPLES", "OPTIONS"]
 EXIT_2_FOR_BAD_FLAGS = {
     "apply",
+    "config diff",
     "migrate check",
     "doctor",
     "",
@@ -43,6 +44,9 @@ ARGUMENTS = {
     "load": "dump.jsonl",
     "backup restore": "x --prefix=a",
     "diff": "127.0.0.1:1 127.0.0.1:1",
+    "config diff": "--prefix=a a.env",
+    "config apply": "--prefix=a a.env",
+    "config rollback": "--prefix=a",
     "config render": "--confdir=.",
     "register": "web 127.0.0.1:1",
     "dns": "--listen-addr=127.0.0.1:0",
@@ -117,6 +121,7 @@ def valid_words(name: str) -> list[str]:
     """Returns a command line, and writes its input files to the working directory."""
     head = '{"dump":1,"api":3,"revision":1,"time":""}'
     Path("dump.jsonl").write_text(head + '\n{"key":"a","value":""}\n{"end":true}\n')
+    Path("a.env").write_text("A=1")
     Path("conf.d").mkdir()
     Path("conf.d/a.toml").write_text('[template]\nsrc = "a"\ndest = "out"\nkeys = ["/a"]\n')
     Path("templates").mkdir()

@@ -170,19 +170,13 @@ def _confirmed_actions(session: Session, plan: Plan) -> list[Action]:
     if not console.stdin.isatty():
         text = "nothing was changed: there is no terminal to ask for confirmation"
         raise CommandError(ERROR, f"{text}; pass --yes to apply these changes")
-    if puts and not _ask(console, f"Restore {puts} key(s)?"):
+    if puts and not console.confirm(f"Restore {puts} key(s)?"):
         raise CommandError(ERROR, "nothing was changed")
-    if deletes and _ask(console, f"Delete {deletes} newer key(s)?"):
+    if deletes and console.confirm(f"Delete {deletes} newer key(s)?"):
         return list(_SIGNS)
     if not puts:
         raise CommandError(ERROR, "nothing was changed")
     return [Action.CREATE, Action.REPLACE]
-
-
-def _ask(console: Console, question: str) -> bool:
-    console.flush()
-    console.write_error(f"{question} [y/N] ".encode())
-    return console.stdin.readline().strip().lower() in (b"y", b"yes")
 
 
 # -- writing ---------------------------------------------------------------------------------------

@@ -58,6 +58,12 @@ class Console:
         self._err.write(data)
         self._err.flush()
 
+    def confirm(self, question: str) -> bool:
+        """Ask a question on stderr, and return whether the user answers yes."""
+        self.flush()
+        self.write_error(f"{question} [y/N] ".encode())
+        return self.stdin.readline().strip().lower() in (b"y", b"yes")
+
     def flush(self) -> None:
         """Flush stdout."""
         self._out.flush()

@@ -52,21 +52,22 @@ def _compare(session: Session, left: Side, right: Side, is_json: bool) -> bool:
     console, flags = session.console, session.flags
     bar = Bar(prints_lines=not flags.boolean("quiet"))
     counts = [0, 0, 0]
-    show, has_summary = _show_json if is_json else _show, not (is_json or flags.boolean("quiet"))
+    write, has_summary = show_json if is_json else show, not (is_json or flags.boolean("quiet"))
     for each in differences(left.pairs, right.pairs, bar.step):
         if not any(counts) and has_summary:
             console.line(f"--- {left.name}  revision {left.revision}")
             console.line(f"+++ {right.name}  revision {right.revision}")
         counts[0 if each.right is None else 1 if each.left is None else 2] += 1
         if not flags.boolean("quiet"):
-            show(session, each, flags.boolean("values"), left.api)
+            write(session, each, flags.boolean("values"), left.api)
     bar.close()
     if any(counts) and has_summary:
         console.line(f"{counts[0]} only left, {counts[1]} only right, {counts[2]} changed")
     return any(counts)
 
 
-def _show(session: Session, found: Difference, values: bool, api: int) -> None:
+def show(session: Session, found: Difference, values: bool, api: int) -> None:
+    """Print a difference with its marker and, if `values` is set, both values."""
     sign = "-" if found.right is None else "+" if found.left is None else "!"
     session.console.line(f"{sign} {shown(found.key)}")
     if values:
@@ -77,7 +78,8 @@ def _show(session: Session, found: Difference, values: bool, api: int) -> None:
                 session.console.line(f"    {side} {text}")
 
 
-def _show_json(session: Session, found: Difference, values: bool, api: int) -> None:
+def show_json(session: Session, found: Difference, values: bool, api: int) -> None:
+    """Print a difference as one line of JSON."""
     change = "removed" if found.right is None else "added" if found.left is None else "changed"
     fields: dict[str, object] = {"key": found.key, "change": change}
     for side, value in (("left", found.left), ("right", found.right)):

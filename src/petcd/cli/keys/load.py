@@ -3,6 +3,7 @@
 import os
 import time
 from contextlib import ExitStack, suppress
+from functools import partial
 from typing import BinaryIO, Final
 
 from petcd.base.go_text.units import SECOND, DurationFault, parse_duration
@@ -12,13 +13,14 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.connection import open_cluster, open_keys
-from petcd.client.errors import ClientError
+from petcd.client.errors import ClientError, PermissionDenied
 from petcd.client.v2.errors import V2Failure
 from petcd.client.v2.keys import Keys
+from petcd.tools.keys.atomic import TooLarge
 from petcd.tools.keys.etcdctl_json import LeasedKeys, Opened, open_dump
 from petcd.tools.keys.file import Dump, InvalidDump, seekable
 from petcd.tools.keys.lines import Node
-from petcd.tools.keys.loader import Batches, Conflict, Loader, may_conflict
+from petcd.tools.keys.loader import Batches, Conflict, Loader, may_conflict, may_write_all
 from petcd.tools.keys.snapshots import is_snapshot, snapshot_as_dump
 from petcd.tools.keys.v2_tree import (
     check_conflicts,
@@ -84,18 +86,18 @@ def _leased_keys(text: str) -> LeasedKeys:
 
 def _load(session: Session, dump: Dump, existing: str) -> None:
     cluster, dry_run = open_cluster(session), session.flags.boolean("dry-run")
-    if existing == "fail" and not dry_run and may_conflict(cluster, dump):
-        try:
-            _put_all(session, dump, Loader(cluster, dump, existing, dry_run=True))
-        except Conflict as error:
-            text = f"{error}; nothing was written; pass --existing=keep or --existing=replace"
-            raise CommandError(ERROR, text) from None
-    loader = Loader(cluster, dump, existing, dry_run=dry_run)
-    try:
+    ops_max = session.flags.integer("max-txn-ops")
+    new_loader = partial(Loader, cluster, dump, existing, ops_max=ops_max)
+    loader = None if dry_run else _put_whole(session, dump, new_loader(dry_run=False))
+    if loader is None:
+        # A load in batches could stop halfway, so it is rehearsed unless it is sure to be accepted.
+        if not dry_run and (
+            (existing == "fail" and may_conflict(cluster, dump)) or not may_write_all(cluster, dump)
+        ):
+            _put_all(session, dump, new_loader(dry_run=True))
+        loader = new_loader(dry_run=dry_run)
         _put_all(session, dump, loader)
-        loader.renew()
-    except Conflict as error:
-        raise CommandError(ERROR, f"{error}\n{loader.counts.summary(dry_run)}") from None
+    loader.renew()
     if loader.lost_leases:
         raise CommandError(
             ERROR,
@@ -105,21 +107,55 @@ def _load(session: Session, dump: Dump, existing: str) -> None:
     session.console.line(loader.counts.summary(dry_run))
 
 
-def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
-    """Load all batches. Raises Conflict, or a CommandError that explains how to resume."""
-    flags = session.flags
-    batches = Batches(
+def _batches(session: Session, dump: Dump) -> Batches:
+    return Batches(
         dump,
-        ops_max=flags.integer("max-txn-ops"),
-        first_line=flags.integer("from-line"),
-        prefix=os.fsencode(flags.string("prefix")),
+        ops_max=session.flags.integer("max-txn-ops"),
+        first_line=session.flags.integer("from-line"),
+        prefix=os.fsencode(session.flags.string("prefix")),
     )
-    bar = Bar(dump.size, BYTES)
+
+
+def _put_whole(session: Session, dump: Dump, loader: Loader) -> Loader | None:
+    """Load all keys in one revision. Returns None, and writes no key, if they do not fit."""
+    batches = _batches(session, dump)
+    if (whole := batches.whole()) is None:
+        return None
+    try:
+        loader.put(whole)
+    except TooLarge:
+        return None
+    except (Conflict, PermissionDenied) as error:
+        raise _refused(error) from None
+    except (ClientError, KeyboardInterrupt) as error:
+        text = f"{str(error) or 'interrupted'}\nEither all keys were loaded, or none"
+        raise CommandError(INTERRUPTED, f"{text}. Run the command again.") from None
+    loader.counts.expired = batches.expired
+    return loader
+
+
+def _refused(error: Exception, outcome: str = "nothing was written") -> CommandError:
+    advice = "the user must be able to read and write the keys; select them with --prefix"
+    if isinstance(error, Conflict):
+        advice = "pass --existing=keep or --existing=replace"
+    elif isinstance(error, TooLarge):
+        advice = "raise that limit, or lower --max-txn-ops"
+    return CommandError(ERROR, f"{error}; {outcome}; {advice}")
+
+
+def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
+    """Load all batches. Raises a CommandError that explains how to go on."""
+    batches, bar = _batches(session, dump), Bar(dump.size, BYTES)
     try:
         for batch in batches:
             loader.put(batch)
             bar.show(dump.position)
         loader.counts.expired = batches.expired
+    except (Conflict, PermissionDenied, TooLarge) as error:
+        bar.close()
+        if loader.dry_run:
+            raise _refused(error) from None
+        raise _refused(error, loader.counts.summary(False)) from None
     except (ClientError, KeyboardInterrupt) as error:
         bar.close()
         why = str(error) or "interrupted"
@@ -188,7 +224,8 @@ the cluster's value, and "replace" overwrites it.
 Leases in a dump or snapshot are recreated with their original IDs and full TTLs. etcdctl does not
 export TTLs, so its output needs --leased-keys if any key has a lease.
 
-If a load is interrupted, run the same command again to resume it.""",
+Keys that fit into one request (1.5 MiB by default) are loaded in one revision, or not at all. If a
+larger load is interrupted, run the same command again to resume it.""",
     (
         ("% load --dry-run monday.jsonl", "preview the changes"),
         ("% load --existing=keep monday.jsonl", "load only the missing keys"),
@@ -213,7 +250,7 @@ If a load is interrupted, run the same command again to resume it.""",
             "resume at this line number, as printed by an interrupted load",
             guard=None,
         ),
-        Flag("max-txn-ops", UINT, 128, "maximum number of keys per transaction", guard=None),
+        Flag("max-txn-ops", UINT, 128, "the server's --max-txn-ops, if that is lower", guard=None),
         Flag(
             "leased-keys",
             STRING,

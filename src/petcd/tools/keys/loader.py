@@ -1,6 +1,7 @@
 """Writes the keys of a dump to a cluster.
 
-The whole dump is validated first. The keys are then written in batches, one transaction each:
+The whole dump is validated first. A dump that fits into one request is one batch, so that it is
+loaded atomically. Each batch is written in one transaction:
 
 1. Put the batch, on condition that the cluster has no keys in the range that the batch spans.
 
@@ -14,18 +15,22 @@ be run again after any interruption.
 
 import time
 from collections.abc import Iterator
+from itertools import batched, islice
 from typing import Final
 
 from petcd.client.errors import PermissionDenied
 from petcd.client.results import KeyValue
-from petcd.client.transactions import Comparison, Key, Put, Txn
+from petcd.client.transactions import Comparison, Delete, Key, Put, Txn
+from petcd.tools.keys.atomic import commit
 from petcd.tools.keys.cluster import Cluster
 from petcd.tools.keys.file import Dump
 from petcd.tools.keys.lines import Pair
 from petcd.tools.keys.names import shown
 
 BATCH_BYTES: Final = 1 << 20
-"""Size limit of one transaction. By default, servers accept requests of up to 1.5 MiB."""
+"""Size limit of one of several transactions."""
+REQUEST_BYTES: Final = 3 << 19
+"""The size of the largest request that servers accept by default."""
 RENEWALS: Final = 3
 """Number of times per TTL that leases are renewed during a load."""
 
@@ -56,7 +61,9 @@ class Loader:
     """Writes batches of key-value pairs to the cluster. With `dry_run`, it writes nothing: it only
     reads the existing keys and counts what a real run would do."""
 
-    def __init__(self, cluster: Cluster, dump: Dump, existing: str, *, dry_run: bool) -> None:
+    def __init__(
+        self, cluster: Cluster, dump: Dump, existing: str, *, dry_run: bool, ops_max: int
+    ) -> None:
         self.counts = Counts()
         self.lost_leases = 0
         """Number of leases that expired during the load. Each expiry deleted the keys that had
@@ -65,6 +72,8 @@ class Loader:
         self._dump = dump
         self._existing = existing
         self.dry_run = dry_run
+        self._ops_max = max(ops_max, 1)
+        self._checks_permissions = dry_run and not may_write_all(cluster, dump)
         self._leases: dict[int, int] = {}
         self._renew_at = 0.0
         self._expects_new_keys = True
@@ -74,7 +83,7 @@ class Loader:
 
     def put(self, batch: dict[bytes, Pair]) -> None:
         """Write the keys in `batch` that the cluster lacks. With `--existing=replace`, also
-        overwrite keys whose value or lease differs. Raises Conflict or ClientError."""
+        overwrite keys whose value or lease differs. Raises Conflict, TooLarge or ClientError."""
         wanted = list(batch.values())
         if self._expects_new_keys and not self.dry_run and self._put_if_range_empty(wanted):
             return
@@ -83,6 +92,9 @@ class Loader:
             found = [current.get(pair.key) for pair in wanted]
             chosen = self._choose(wanted, found)
             self._expects_new_keys = not any(found)
+            if self._checks_permissions:
+                for some in batched(chosen, self._ops_max, strict=False):
+                    _check_permission(self._cluster, [Delete(key) for key in some])
             if self.dry_run or not chosen:
                 return
             wanted = [batch[key] for key in chosen]
@@ -111,7 +123,7 @@ class Loader:
         """Put the keys if the comparisons in `when` hold. Return whether they held."""
         self._grant(wanted)
         puts = [Put(pair.key, pair.value, lease=pair.lease or None) for pair in wanted]
-        return self._cluster.transact(Txn(when, puts)).succeeded
+        return commit(self._cluster, when, puts, ops_max=self._ops_max) is not None
 
     def _choose(self, wanted: list[Pair], found: list[KeyValue[bytes] | None]) -> dict[bytes, int]:
         """Decide which keys to write, and add the skipped keys to `counts`. Raises Conflict.
@@ -181,9 +193,22 @@ class Batches:
         self.expired = 0
         """Number of keys skipped because their lease had expired when the dump was taken."""
 
+    def whole(self) -> dict[bytes, Pair] | None:
+        """Return all keys as one batch, or None if they cannot fit into one request."""
+        first_line = self.next_line
+        found = list(islice(self._split(self._dump.keys, REQUEST_BYTES, key_copies=1), 2))
+        self.next_line = first_line
+        return found[0] if len(found) == 1 else None
+
     def __iter__(self) -> Iterator[dict[bytes, Pair]]:
+        # A key is sent in a comparison, in a put and possibly in a read.
+        return self._split(self._ops_max, BATCH_BYTES, key_copies=3)
+
+    def _split(
+        self, keys_max: int, bytes_max: int, *, key_copies: int
+    ) -> Iterator[dict[bytes, Pair]]:
         batch: dict[bytes, Pair] = {}
-        size, leases = 0, self._dump.leases
+        size, leases, self.expired = 0, self._dump.leases, 0
         for number, pair in self._dump.entries():
             assert isinstance(pair, Pair), pair
             if number < self.next_line or not pair.key.startswith(self._prefix):
@@ -191,10 +216,8 @@ class Batches:
             if pair.lease and leases[pair.lease].remaining < 0:
                 self.expired += 1
                 continue
-            # Count the key's length three times, because the key is sent in a comparison, in a put
-            # and possibly in a read.
-            more = 3 * len(pair.key) + len(pair.value)
-            full = len(batch) == self._ops_max or size + more > BATCH_BYTES
+            more = key_copies * len(pair.key) + len(pair.value)
+            full = len(batch) == keys_max or size + more > bytes_max
             if batch and (full or pair.key in batch):
                 yield batch
                 self.next_line = number
@@ -203,6 +226,22 @@ class Batches:
             size += more
         if batch:
             yield batch
+
+
+def may_write_all(cluster: Cluster, dump: Dump) -> bool:
+    """Return whether the user may write every key between the dump's smallest and largest key."""
+    try:
+        if dump.keys:
+            _check_permission(cluster, [Delete(start=dump.first, end=dump.last + b"\0")])
+    except PermissionDenied:
+        return False
+    return True
+
+
+def _check_permission(cluster: Cluster, writes: list[Delete]) -> None:
+    """Raise PermissionDenied unless the user may make these writes. Nothing is written: a
+    transaction without conditions never runs `otherwise`, but the server checks both branches."""
+    cluster.transact(Txn([], [], writes))
 
 
 def may_conflict(cluster: Cluster, dump: Dump) -> bool:
