@@ -58,7 +58,7 @@ OUTSIDE_OF_PURE_PACKAGES: dict[str, set[str]] = {
 }
 OUTSIDE = {
     *("uvloop", "lmdb", "google_crc32c", "sortedcontainers", "yaml", "dns", "rich"),
-    *("dotenv", "tomlkit"),
+    *("dotenv", "tomlkit", "ifaddr"),
     *("bcrypt", "cryptography", "OpenSSL", "jwt", "nacl"),
 }
 # Runs where there are these: in builds, in tests, and where somebody wants traces.
