@@ -6,7 +6,7 @@ from petcd.cli import init
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
-from petcd.cli.framework.flags import BOOL, STRING, Flag, FlagSet
+from petcd.cli.framework.flags import BOOL, STRING, STRINGS, Flag, FlagSet
 lazy from petcd.tools.apply import disaster, packages, rollout, ssh
 lazy from petcd.tools.cluster_files.folder import FOLDER, Folder
 
@@ -15,7 +15,7 @@ def run(session: Session) -> None:
     """Show the steps, ask, and run them."""
     console, flags = session.console, session.flags
     _check_arguments(flags)
-    init.reject_empty(flags, "package", "ssh", "backup-dir", "timeline")
+    init.reject_empty(flags, "package", "ssh", "backup-dir", "timeline", "discard-writes")
     _check_recovery_flags(flags)
 
     def report(line: str) -> None:
@@ -41,6 +41,7 @@ def run(session: Session) -> None:
             restarts=flags.boolean("restart"),
             is_new_cluster=flags.boolean("new-cluster"),
             discards_edits=flags.boolean("discard-edits"),
+            given_up=tuple(flags.strings("discard-writes")),
         )
         folder = Folder(os.path.abspath((flags.args or [FOLDER])[0]), init.now())
         if flags.boolean("recover"):
@@ -92,6 +93,9 @@ disk space and settings. It refuses an outdated copy of the directory, a second 
 that would cost the quorum. It never creates an empty cluster in place of a lost one. It exits with
 code 1 if a setting was edited on a host, or if the hosts have different versions of petcd.
 
+A host's data is set aside only if the cluster has all of its writes. Otherwise the command stops,
+and shows how to compare and load them. To continue, name the host with --discard-writes.
+
 --recover is for a cluster that has permanently lost its quorum, or all of its hosts. The command
 compares the members' data and the backups, shows what can be lost, and asks. It then makes a new
 cluster from the most recent copy, and deletes no data. First describe any new hosts, with
@@ -110,6 +114,13 @@ cluster from the most recent copy, and deletes no data. First describe any new h
         Flag("restart", BOOL, False, "also restart each member", guard=None),
         Flag("new-cluster", BOOL, False, "confirm that the cluster has never existed", guard=None),
         Flag("discard-edits", BOOL, False, "undo settings that were edited on a host", guard=None),
+        Flag(
+            "discard-writes",
+            STRINGS,
+            [],
+            "hosts whose data may be set aside although the cluster lacks its writes",
+            guard=None,
+        ),
         Flag("recover", BOOL, False, "make a new cluster from the most recent copy", guard=None),
         Flag(
             "backup-dir", STRING, "", "with --recover: a copy of the backup on a host", guard=None

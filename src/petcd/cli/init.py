@@ -64,6 +64,7 @@ FLAGS = (
     ),
     Flag("retire", STRINGS, [], "comma-separated members to take out of the cluster", guard=None),
     Flag("lost", BOOL, False, "with --retire: the hosts are destroyed or stolen", guard=None),
+    Flag("forget", STRINGS, [], "retired members whose hosts will never return", guard=None),
     Flag("days", INT, 365, "certificate lifetime in days; renewals keep it", guard=None),
     Flag(
         "config-dir",
@@ -172,7 +173,7 @@ def selected_action(flags: FlagSet) -> str:
     if not 0 < flags.integer("days") <= DAYS_MAX:
         raise UsageError(f"--days must be from 1 to {DAYS_MAX}")
     action = selected[0] if selected else ""
-    reject_empty(flags, "backup-dir", "retire", "rebuild", "ssh")
+    reject_empty(flags, "backup-dir", "retire", "forget", "rebuild", "ssh")
     _check_combination(action, flags)
     if "grant" in flags.given:
         _check_grant(flags)
@@ -191,6 +192,8 @@ def _check_combination(action: str, flags: FlagSet) -> None:
         raise UsageError("expected --ssh NAME=DESTINATION; pass --ssh USER to petcd apply")
     if action and (conflicting := sorted(flags.given & changes)):
         raise UsageError(f"--{conflicting[0]} cannot be combined with --{action}")
+    if "forget" in flags.given and (others := sorted(flags.given - {"forget"})):
+        raise UsageError(f"--{others[0]} cannot be combined with --forget")
     others = sorted(flags.given - {"retire", "member", "lost", "ssh"})
     if "member" in flags.given and "backup-dir" in others:
         others.remove("backup-dir")
@@ -233,6 +236,8 @@ have, with the majority's values; --backup-dir gives it another backup directory
         ("% init --member m4=10.0.0.4", "add a member that will join the running cluster"),
         ("% init --retire m3 --member m4=10.0.0.4", "replace a host"),
         ("% init --retire m2,m3 --lost --member m4=10.0.0.4,m5=10.0.0.5", "replace lost hosts"),
+        ("% init --member m3=10.0.0.13", "give a member another address"),
+        ("% init --forget m2,m3", "stop contacting the hosts of retired members"),
         ("% init --ssh m1=admin@etcd1", "reach a member's host by another SSH address"),
         ("% init --rebuild 10.0.0.1", "restore a lost or outdated directory from the hosts"),
         ("% init --set backup-retention=7d", "change a setting of all members"),

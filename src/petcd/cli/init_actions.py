@@ -12,6 +12,7 @@ from pathlib import Path
 from petcd.cli import init_retire
 from petcd.cli.framework.flags import FlagSet
 from petcd.cli.init_output import (
+    Settings,
     apply_lines,
     bootstrap_line,
     console_lines,
@@ -96,6 +97,9 @@ def _edit(action: str, folder: Folder, description: Description, flags: FlagSet)
         return _renew(folder, everything=flags.boolean("all"))
     if action in ("new-ca", "end-old-ca"):
         return _rotate(action, folder, description)
+    if "forget" in flags.given:
+        text = init_retire.forget(folder, description, flags.strings("forget"))
+        return text + _update_lines(folder)
     if "grant" in flags.given:
         return _grant(folder, description, flags)
     if folder.is_production or "backup-dir" in flags.given:
@@ -149,7 +153,7 @@ def _check_creation(folder: Folder, action: str, flags: FlagSet) -> None:
     problem = f"{folder.path} is not a petcd init directory; pass the cluster's directory"
     if (
         action
-        or flags.given & {"retire", "grant"}
+        or flags.given & {"retire", "forget", "grant"}
         or (flags.given & {"set", "ssh"} and "backup-dir" not in flags.given)
     ):
         if flags.given & {"set", "ssh"} and "member" in flags.given:
@@ -182,7 +186,7 @@ def _are_additions(members: Sequence[PlannedMember], folder: Folder, flags: Flag
 
 
 def _reject_production_flags(flags: FlagSet) -> None:
-    names = {"set", "ssh", "retire", "grant", "commands", "history", "new-backup-key"}
+    names = {"set", "ssh", "retire", "forget", "grant", "commands", "history", "new-backup-key"}
     for name in sorted(flags.given & names):
         raise FolderError(f"--{name} needs the production setup; add that with --backup-dir first")
 
@@ -247,16 +251,19 @@ def _change(folder: Folder, description: Description, flags: FlagSet) -> str:
 
     All checks come before the first change.
     """
-    leaving = {name: production.retiring(folder, name) for name in flags.strings("retire")}
+    leaving: dict[str, Settings] = {
+        name: production.retiring(folder, name) for name in flags.strings("retire")
+    }
     is_lost = flags.boolean("lost")
     members, clients = _additions(folder, flags)
+    moving = init_retire.moving(folder, description, members, leaving)
     changes = _changes(flags)
     known = [member_of(values) for values in folder.configurations().values()]
     names = [member.name for member in (*known, *members)] + list(folder.configurations("retired"))
     addresses = ssh_addresses_from(flags.strings("ssh"), dict.fromkeys(names))
     init_retire.check(description, leaving, members, is_lost=is_lost)
-    with_new_names = [member for member in members if not (is_lost and member.name in leaving)]
-    folder.check_additions(with_new_names, clients)
+    reused = {*moving, *(leaving if is_lost else ())}
+    folder.check_additions([member for member in members if member.name not in reused], clients)
     if members:
         folder.check_can_issue()
     joins = bool(members) and folder.is_production
@@ -264,6 +271,8 @@ def _change(folder: Folder, description: Description, flags: FlagSet) -> str:
     recovers = is_lost and init_retire.loses_quorum(description, leaving)
 
     text = init_retire.retire(folder, description, leaving, is_lost=is_lost) if leaving else ""
+    text += init_retire.move(folder, description, moving)
+    leaving |= moving
     if "backup-dir" in flags.given and not joins:
         text = "" if folder.is_production else _key_advice(folder) + _AUTH_ADVICE
         production.enable(folder, _backup_dir(flags, [*known, *members]))
@@ -279,7 +288,7 @@ def _change(folder: Folder, description: Description, flags: FlagSet) -> str:
 
     text = _written_lines(folder) + text
     text += _local_start_lines(folder, description, members)
-    if members or flags.given & {"set", "backup-dir", "retire"}:
+    if flags.given & {"member", "set", "backup-dir", "retire"}:
         text += _update_lines(folder, recovers=recovers)
     text += _client_lines(folder, clients)
     return text or "no host needs an update\n"
@@ -372,13 +381,17 @@ def _check_hosts(members: Sequence[PlannedMember]) -> None:
 
 def _additions(folder: Folder, flags: FlagSet) -> tuple[list[PlannedMember], list[str]]:
     known = [member_of(values) for values in folder.configurations().values()]
-    staying = [member for member in known if member.name not in flags.strings("retire")]
+    named = [word.partition("=")[0] for word in flags.strings("member") if "=" in word]
+    can_move = folder.is_production and not any(member.is_local for member in known)
+    replaced = {*flags.strings("retire"), *(named if can_move else ())}
+    staying = [member for member in known if member.name not in replaced]
     members = members_from(flags.strings("member"), staying)
     clients = [checked_name(name) for name in flags.strings("client")]
     if folder.is_production and members:
         _check_hosts([*staying, *members])
         _check_hosts_reach_each_other([*known, *members])
-    if not (members or clients or flags.given & {"set", "backup-dir", "retire", "ssh"}):
+    members = [member for member in members if not _is_described(member, known, flags)]
+    if not (clients or flags.given & {"member", "set", "backup-dir", "retire", "ssh"}):
         raise FolderError(
             f"{folder.path} already exists: use --list to show its certificates, --client or "
             "--member to add to it, or --renew to renew certificates"
@@ -391,6 +404,18 @@ def _additions(folder: Folder, flags: FlagSet) -> tuple[list[PlannedMember], lis
         if "days" in flags.given:
             folder.own_days[path] = flags.integer("days")
     return members, clients
+
+
+def _is_described(member: PlannedMember, known: Sequence[PlannedMember], flags: FlagSet) -> bool:
+    """A member that the description has at this address needs only `petcd apply`."""
+    if member.name in flags.strings("retire") or all(each.place != member.place for each in known):
+        return False
+    if len(member.hosts) > 1 or flags.given & {"backup-dir", "data-dir", "config-dir", "days"}:
+        raise FolderError(
+            f"{member.name} is already a member at this address, and --member cannot change its "
+            "files; retire it, and add it under a new name"
+        )
+    return True
 
 
 def _add(folder: Folder, flags: FlagSet) -> str:

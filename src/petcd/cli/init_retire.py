@@ -1,8 +1,9 @@
-"""`petcd init --retire`: takes members out of the description.
+"""`petcd init --retire`: takes members out of the description. `--forget` drops their hosts.
 
 `check` makes every refusal before `retire` changes the first file. The functions raise FolderError.
 """
 
+import shutil
 from collections.abc import Mapping, Sequence
 
 from petcd.cli.init_output import Settings, remove_line
@@ -71,6 +72,54 @@ def retire(
         if member_of(values).is_local:
             text += f"\nremove {name} from the cluster:\n{remove_line(folder, values)}"
     return text
+
+
+def moving(
+    folder: Folder,
+    description: Description,
+    joining: Sequence[PlannedMember],
+    leaving: Mapping[str, Settings],
+) -> dict[str, Settings]:
+    """Return the present members that get another address, and so rejoin without their data."""
+    known = folder.configurations()
+    found = {each.name: known[each.name] for each in joining if each.name in known}
+    moved: dict[str, Settings] = {name: found[name] for name in found if name not in leaving}
+    if moved and loses_quorum(description, moved) and description.has_run:
+        raise FolderError(
+            f"the other members have no quorum while {', '.join(moved)} get new addresses; change "
+            "one address at a time. If the old addresses are gone already, add --retire "
+            f"{','.join(moved)} --lost, and run `petcd apply --recover`"
+        )
+    return moved
+
+
+def move(folder: Folder, description: Description, moved: Mapping[str, Settings]) -> str:
+    """Retire the old addresses of `moving`, which may no longer exist. Return the text to print."""
+    if moved:
+        retire(folder, description, moved, is_lost=True)
+    return "".join(
+        f"{name} leaves {member_of(values).place.host}, and rejoins at its new address\n"
+        for name, values in moved.items()
+    )
+
+
+def forget(folder: Folder, description: Description, names: Sequence[str]) -> str:
+    """Drop retired members, so that no command contacts their hosts. Return the text to print."""
+    retired = list(dict.fromkeys(name for name, _ in description.retired))
+    for name in names:
+        if name not in retired:
+            known = f"the retired members are {', '.join(retired)}" if retired else "no member is"
+            raise FolderError(f"cannot forget {name}, because it is not retired; {known}")
+        if name in description.applied and name not in description.members:
+            raise FolderError(f"the cluster may still list {name}; run `petcd apply` first")
+    description.retired = [entry for entry in description.retired if entry[0] not in names]
+    description.to_clean = [entry for entry in description.to_clean if entry[0] not in names]
+    description.must_clean = [name for name in description.must_clean if name not in names]
+    descriptions.revise(folder, description, f"forgot {', '.join(names)}")
+    descriptions.save(folder, description)
+    for name in names:
+        shutil.rmtree(folder.at(f"retired/{name}"), ignore_errors=True)
+    return f"forgot {', '.join(names)}; those hosts must never start with their old data\n"
 
 
 def _record(folder: Folder, description: Description, members: Sequence[PlannedMember]) -> None:

@@ -9,6 +9,9 @@ scripts            the shell scripts that run on a host
 site               the hosts of a description, with their locks and their status
 freshness          refuses an outdated directory
 survey             compares the hosts with the description
+lost_hosts         finds retired members that still answer, although SSH does not
+lineage            decides whether the cluster has all writes of a member's data, without I/O
+old_data           refuses to set data aside that has writes which the cluster lacks
 preflight          checks other software, ports, links, clocks and space before the first change
 ordering           decides the steps and their order, without I/O
 steps              runs one step

@@ -9,16 +9,17 @@
 Step 3 precedes step 4, so the hosts never have two histories that could start. Nothing is deleted.
 After an interruption, the chosen copy is therefore either still the most recent one, or already a
 cluster of one member, which needs only step 5. A file in the directory distinguishes that cluster
-from one that needs no recovery.
+from one that needs no recovery. The description records the chosen copy, so that `old_data` can
+tell which writes a lost host has added when it returns.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
 from petcd.storage.backup.names import format_time
 from petcd.tools import ToolError
-from petcd.tools.apply import preflight
+from petcd.tools.apply import lineage, old_data, preflight
 from petcd.tools.apply import recovery_commands as commands
 from petcd.tools.apply.ordering import Action, Program, Step, Target, cleanups
 from petcd.tools.apply.rollout import Options, Rollout, locked_site
@@ -29,7 +30,7 @@ from petcd.tools.cluster_files.folder import Folder
 from petcd.tools.recover import choice
 from petcd.tools.recover.checks import RecoveryRejected
 from petcd.tools.recover.choice import Source
-from petcd.tools.recover.copies import Backup, Copies
+from petcd.tools.recover.copies import Backup, Copies, Log
 
 _BY_HAND = (
     'The page "Disaster recovery" (docs/operating/disaster-recovery.md) has the steps by hand.'
@@ -47,7 +48,7 @@ class Selection:
 
 def recover(folder: Folder, options: Options, selection: Selection) -> None:
     """Recover the cluster of the directory. Raises ToolError, ValueError and OSError."""
-    with locked_site(folder, options.login) as site:
+    with locked_site(folder, options) as site:
         try:
             _Recovery(site, options, selection).run()
         except RecoveryRejected as error:
@@ -72,6 +73,7 @@ class _Recovery:
             raise ToolError("\n".join(lines))
         checks = preflight.Preflight(site, self._report, self._selection.backup_dir)
         survey = self._rollout.survey()
+        self._rollout.check_lost_hosts(survey, is_fatal=True)
         hosts = {} if site.serving() else self._read_copies()
         if self._has_new_cluster(hosts):
             self._report("continuing an interrupted recovery")
@@ -93,6 +95,13 @@ class _Recovery:
         if not intact or self._site.is_recovering:
             return bool(intact)
         state = "serve clients with a quorum" if serving else "have their data, and are a quorum"
+        healthy = {url for each in self._site.statuses.values() for url in each.healthy_voters}
+        if names := [each.name for each in self._site.retired if each.peer_url in healthy]:
+            raise ToolError(
+                f"the cluster needs no recovery, because the retired {', '.join(names)} are "
+                "healthy members. To undo the retirement, restore SSH to their hosts, and run "
+                f"`petcd init --rebuild {self._site.serving()[0].host}`. Nothing was changed."
+            )
         raise ToolError(
             f"the cluster needs no recovery, because {', '.join(intact)} {state}; `petcd apply` "
             "starts and replaces members without losing a write. Nothing was changed."
@@ -111,6 +120,7 @@ class _Recovery:
             hosts = self._read_copies()
             self._needed_packages(survey, hosts, checks)
         source = self._choose(hosts)
+        self._check_other_histories(source, hosts)
         if not self._confirm(self._describe(source)):
             return
         self._rollout.note_existence()
@@ -173,6 +183,16 @@ class _Recovery:
             self._report(f"  {'*' if other == source else ' '} {other}")
         return source
 
+    def _check_other_histories(self, source: Source, hosts: Mapping[str, Copies | None]) -> None:
+        """The chosen copy is the most recent one only within its own timeline."""
+        timeline = source.copy.timeline
+        others = {
+            self._members[name]: copies
+            for name, copies in hosts.items()
+            if copies and copies.log and copies.log.timeline != timeline
+        }
+        old_data.check(self._site, timeline, others)
+
     def _further_backups(self, members: dict[str, Copies]) -> dict[str, Copies]:
         """Return the retired hosts' backups that no member's host has too. They get no secret."""
         site = self._site
@@ -221,11 +241,16 @@ class _Recovery:
         survey = self._rollout.survey()  # The answer may have taken long.
         if site.serving():
             raise ToolError("the cluster has regained its quorum, and needs no recovery")
+        _check_retired_hosts(site)
+        self._rollout.check_lost_hosts(survey, is_fatal=True)
         self._prepare(source, hosts, survey)
         installed = [member.name for member in site.members if site.statuses[member].name]
         for other in installed:
             self._act(other, "stop the member", commands.stop)
-        self._check_final(source)
+        recovery = lineage.recovery_from(self._final_copy(source))
+        finished = [each for each in site.description.recoveries if each["child"]]
+        site.description.recoveries = [*finished, recovery]
+        self._rollout.save()
         if isinstance(source.copy, Backup):
             self._restore(name, source.copy, installed)
         else:
@@ -266,14 +291,15 @@ class _Recovery:
                     self._rollout.steps.run(step, survey)
                 self._site.read()
 
-    def _check_final(self, shown: Source) -> None:
+    def _final_copy(self, shown: Source) -> Log | Backup:
         """Refuse if the stopped members reveal a better copy than the operator has confirmed."""
         known = {name: copies for name, copies in self._read_copies().items() if copies}
         problem = "the copies have changed since they were shown; run the same command again."
         try:
             final = choice.choose(known, shown.copy.timeline)
             if choice.is_same_state(final, shown) and not choice.intact_quorum(known):
-                return
+                self._check_other_histories(final, known)
+                return final.copy
         except RecoveryRejected as error:
             problem = str(error)
         raise RecoveryRejected(f"{problem}\nThe members are stopped, and their data is unchanged.")
@@ -295,27 +321,22 @@ class _Recovery:
 
 def _check_retired_hosts(site: Site) -> None:
     """A retired member could have the most recent data, or be part of a running quorum."""
-    for retired in site.retired:
-        status = site.statuses[retired]
-        if status.has_data or status.is_serving:
-            command = site.login(retired).as_typed("systemctl stop etcd && etcdutl set-aside")
-            raise RecoveryRejected(
-                f"the retired {retired.name} still has data, which may be the most recent; add it "
-                f"again with `petcd init --member {retired.name}={retired.host}`, or give its data "
-                f"up with `{command}` on {retired.host}."
-            )
-    lost = [retired for retired in site.retired if retired.host in site.unreachable]
+    kept = [retired for retired in site.retired if not site.is_given_up(retired)]
+    if serving := [retired for retired in kept if site.statuses[retired].is_serving]:
+        names = ", ".join(retired.name for retired in serving)
+        raise RecoveryRejected(
+            f"the cluster needs no recovery, because the retired {names} serve clients with a "
+            f"quorum; undo the retirement with `petcd init --rebuild {serving[0].host}`."
+        )
+    for retired in (retired for retired in kept if site.statuses[retired].has_data):
+        raise RecoveryRejected(
+            f"the retired {retired.name} still has data, which may be the most recent; add it "
+            f"again with `petcd init --member {retired.name}={retired.host}`, or give its data "
+            f"up with --discard-writes {retired.host}."
+        )
+    lost = [retired for retired in kept if retired.host in site.unreachable]
     for retired in (retired for retired in lost if retired.name in site.description.must_clean):
         raise RecoveryRejected(
             f"{site.unreachable[retired.host]}\nThe retired {retired.name} may have the most "
             f"recent data. If it is lost, run `petcd init --retire {retired.name} --lost`."
         )
-    if urls := {retired.peer_url for retired in lost}:
-        failed = for_each(
-            lambda member: preflight.failed_connections(site.login(member), urls), site.members
-        )
-        for url in sorted(url for closed in failed.values() for url in urls - closed.keys()):
-            raise RecoveryRejected(
-                f"a lost member still accepts connections at {url}, so the old cluster may still "
-                "run; stop or block that host first."
-            )

@@ -38,6 +38,7 @@ class Action(enum.Enum):
     INSTALL = "install the member's files"
     CREATE = "install the member's files, and create the cluster"
     RESTART = "restart the member"
+    SET_ASIDE = "set the member's old data aside"
     READMIT = "let the removed member join again"
     REMOVE = "remove the member from the cluster"
     CLEAN = "delete the host's keys, and set its data aside"
@@ -67,6 +68,8 @@ class State:
         is_retired: The description no longer has the member.
         was_retired: The member is back in the description, but the cluster may have removed it.
         is_installed: The host has files of this member.
+        was_member: The installed member has had data, so the cluster may have removed it.
+        is_foreign: The member's data is of another history than the cluster's.
         has_traces: The host has data, a backup, or another sign that the cluster has existed.
         differs: The host's files are not those of the description.
         restarts: Installing the files restarts the member.
@@ -80,6 +83,9 @@ class State:
     was_retired: bool = False
     is_installed: bool = False
     is_serving: bool = False
+    was_member: bool = False
+    has_data: bool = False
+    is_foreign: bool = False
     has_traces: bool = False
     needs_package: bool = False
     differs: bool = False
@@ -195,14 +201,24 @@ class _RunningCluster:
         for former in [state for state in self.retired if state.target.host == target.host]:
             self._retire(former)
         self._upgrade(member)
-        if target not in self.listed:
-            if self.voters - self.serving:
-                raise self._refusal(f"cannot add {target.name}")
-            if member.was_retired:
-                self._readmit(member)
+        is_new = target not in self.listed
+        if is_new and self.voters - self.serving:
+            raise self._refusal(f"cannot add {target.name}")
+        if is_new and self._was_removed(member):
+            self._readmit(member)
+        elif member.is_foreign or (is_new and member.has_data):
+            self.steps.append(Step(Action.SET_ASIDE, target))
         self.steps.append(Step(Action.INSTALL, target))
         self.voters.add(target)
         self.serving.add(target)
+
+    def _was_removed(self, member: State) -> bool:
+        """The only voter may have been recovered by hand, and has then removed no member."""
+        if member.is_foreign:
+            return False
+        return member.was_retired or (
+            member.was_member and (member.has_data or len(self.voters) > 1)
+        )
 
     def _readmit(self, member: State) -> None:
         """The member counts as a voter before it runs."""
@@ -213,8 +229,10 @@ class _RunningCluster:
             )
         if not has_connected_majority(self.voters, len(self.voters) + 1, self.broken_links):
             raise self._refusal(f"cannot add {member.target.name}")
-        if member.is_installed and member.differs:
+        if member.was_retired and member.is_installed and member.differs:
             self.steps.append(Step(Action.CLEAN, member.target))
+        elif member.has_data:
+            self.steps.append(Step(Action.SET_ASIDE, member.target))
         self.steps.append(Step(Action.READMIT, member.target))
 
     def _upgrade(self, member: State) -> None:

@@ -65,7 +65,12 @@ def check_all_reached(site: Site) -> None:
 
 def uncleaned(site: Site) -> list[Target]:
     """Return the retired members whose hosts may still have keys."""
-    return [host for host in site.retired if site.statuses[host].program is not Program.MISSING]
+    return [
+        retired
+        for retired in site.retired
+        if site.statuses[retired].program is Program.CURRENT
+        or (retired.host in site.unreachable and site.may_have_keys(retired))
+    ]
 
 
 def differences(site: Site, survey: Survey) -> list[str]:

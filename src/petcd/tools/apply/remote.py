@@ -32,6 +32,8 @@ class Status:
     Attributes:
         has_traces: A cluster may have run on the host.
         broken_links: Pairs of peer URLs, as `petcd doctor` finds them.
+        healthy_voters: The peer URLs of the voters that pass doctor's health check from this host.
+        was_member: The installed member has had data.
     """
 
     program: Program
@@ -47,6 +49,9 @@ class Status:
     broken_links: tuple[tuple[str, str], ...] = ()
     database_bytes: int = 0
     has_backup: bool = False
+    peer_url: str = ""
+    healthy_voters: tuple[str, ...] = ()
+    was_member: bool = False
 
     @property
     def is_serving(self) -> bool:
@@ -99,6 +104,9 @@ def _parsed(values: Mapping[str, Any]) -> Status:
         broken_links=tuple((one, other) for one, other in values["broken_links"]),
         database_bytes=values["database_bytes"],
         has_backup=values["has_backup"],
+        peer_url=values["peer_url"],
+        healthy_voters=tuple(values.get("healthy_voters", ())),  # 0.7.0 does not report them.
+        was_member=values["was_member"],
     )
 
 

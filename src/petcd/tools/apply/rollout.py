@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from petcd.tools import ToolError
-from petcd.tools.apply import outcome, steps
+from petcd.tools.apply import lost_hosts, outcome, steps
 from petcd.tools.apply.ordering import Action, State, Step, Target, plan
 from petcd.tools.apply.packages import Package
 from petcd.tools.apply.preflight import Links, Preflight
@@ -39,11 +39,12 @@ class Options:
     restarts: bool = False
     is_new_cluster: bool = False
     discards_edits: bool = False
+    given_up: tuple[str, ...] = ()
 
 
 def apply(folder: Folder, options: Options) -> None:
     """Make the hosts match the directory. Raises ToolError, ValueError and OSError."""
-    with locked_site(folder, options.login) as site:
+    with locked_site(folder, options) as site:
         for warning in review.warnings(folder):
             options.report(f"warning: {warning}")
         for reason in site.unreachable.values():
@@ -52,7 +53,7 @@ def apply(folder: Folder, options: Options) -> None:
 
 
 @contextlib.contextmanager
-def locked_site(folder: Folder, login: Login) -> Iterator[Site]:
+def locked_site(folder: Folder, options: Options) -> Iterator[Site]:
     """Check the directory, and lock it and its hosts. Raises ToolError, ValueError and OSError."""
     if not folder.exists:
         raise ToolError(
@@ -71,7 +72,7 @@ def locked_site(folder: Folder, login: Login) -> Iterator[Site]:
         review.check_settings(folder, description, {})
         production.check(folder)
         descriptions.revise(folder, description)
-        site = Site(folder, description, login)
+        site = Site(folder, description, options.login, options.given_up)
         with site.locked():
             yield site
 
@@ -84,6 +85,8 @@ class Rollout:
         self._options = options
         self._report = options.report
         self._broken_links: Links = {}
+        self._listed: set[Target] = set()  # A member that this run removes needs time to exit.
+        self._lost_hosts_problem = ""
         self.steps = steps.Steps(
             site,
             options.package,
@@ -95,6 +98,8 @@ class Rollout:
     def run(self, preflight: Preflight | None) -> None:
         """Converge. `preflight` is None if the caller has made those checks."""
         survey = self.survey()
+        if preflight:
+            self.check_lost_hosts(survey, is_fatal=self._site.is_recovering)
         planned = self._plan(survey)
         if planned and preflight:
             self.check(preflight, survey)
@@ -117,6 +122,21 @@ class Rollout:
         if has_traces and any(status.has_data for status in self._site.statuses.values()):
             self.note_existence()
         return survey
+
+    def check_lost_hosts(self, survey: Survey, *, is_fatal: bool) -> None:
+        """Report the retired members outside the cluster that still accept connections.
+
+        Only a recovery stops here. A stolen host must not be able to prevent a rotation of the
+        keys, so any other rollout fails after its steps.
+        """
+        urls = {url for entry in survey.listed for url in entry.peer_urls}
+        self._listed.update(each for each in self._site.retired if each.peer_url in urls)
+        found = lost_hosts.answering(self._site, exempt=self._listed)
+        self._lost_hosts_problem = lost_hosts.refusal(found) if found else ""
+        if found and is_fatal:
+            raise ToolError(self._lost_hosts_problem)
+        for retired, url in found.items():
+            self._report(f"warning: the retired {retired.name} accepts connections at {url}")
 
     def check(self, preflight: Preflight, survey: Survey) -> None:
         """Make the checks that precede the first change."""
@@ -271,6 +291,10 @@ class Rollout:
         outcome.check_all_reached(site)
         self._record_success(outcome.uncleaned(site))
         problems = outcome.differences(site, survey)
+        if self.steps.done:  # A lost host may have returned meanwhile.
+            self.check_lost_hosts(survey, is_fatal=False)
+        if self._lost_hosts_problem:
+            problems.append(self._lost_hosts_problem)
         if description.must_clean:
             problems.append(
                 f"the keys of the retired {', '.join(description.must_clean)} were not deleted. "
@@ -291,7 +315,7 @@ class Rollout:
             self._report(
                 f"the host of the retired {retired.name} may still have its keys ({reason}); "
                 "unless its disk is destroyed, treat it as stolen, or run petcd apply when it is "
-                "back"
+                f"back. If it never returns, run `petcd init --forget {retired.name}`"
             )
         description = self._site.description
         names = [retired.name for retired in uncleaned]
@@ -302,6 +326,7 @@ class Rollout:
         description.has_run = True
         description.new_link = ""
         description.origin = {}
+        description.recoveries = [each for each in description.recoveries if each["child"]]
         self.save()
         if not self._options.is_dry_run:
             self._site.note_recovery(is_running=False)

@@ -1,15 +1,16 @@
 """The hosts of a description: their logins, their locks, and their status.
 
-A retired host may be dead, stolen or in other use. It gets no secret and no lock, and its failure
-never keeps the other hosts from their changes.
+A retired host may be dead, stolen or in other use. It gets no secret and no lock. It is read until
+the description forgets it, because even a cleaned host can return with an old disk.
 """
 
 import contextlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlsplit
 
 from petcd.tools import ToolError
@@ -40,7 +41,10 @@ class Site:
         unreachable: The reason for each host that the rollout skips.
     """
 
-    def __init__(self, folder: Folder, description: Description, login: Login) -> None:
+    def __init__(
+        self, folder: Folder, description: Description, login: Login, given_up: Collection[str] = ()
+    ) -> None:
+        """`given_up` has the values of --discard-writes."""
         self.folder = folder
         self.description = description
         self._login = login
@@ -49,6 +53,10 @@ class Site:
         self.members = [_target(place.name, place.peer_url) for place in places]
         self.former = list(dict.fromkeys(_target(*entry) for entry in description.retired))
         self.retired = [target for target in self.former if target not in self.members]
+        self._given_up = given_up
+        named = {word for each in (*self.members, *self.retired) for word in (each.name, each.host)}
+        for word in sorted(set(given_up) - named):
+            raise ToolError(f"--discard-writes {word}: {folder.path} has no such host or member")
         self._files = {member: member_files(folder, member.name) for member in self.members}
         self.configs = {
             member: checked_config(SettingsFile(CONFIGURATION, files[CONFIGURATION]), {})
@@ -76,6 +84,16 @@ class Site:
             marker.touch()
         else:
             marker.unlink(missing_ok=True)
+
+    def is_given_up(self, target: Target) -> bool:
+        """Return whether the operator allows the loss of the writes that only this host has."""
+        return target.host in self._given_up or target.name in self._given_up
+
+    def settings(self, target: Target) -> dict[str, Any]:
+        """Return a member's settings. The directory may no longer have those of a retired one."""
+        known = self.folder.configurations("members" if target in self.members else "retired")
+        values = known.get(target.name)
+        return values if values and member_of(values).place.peer_url == target.peer_url else {}
 
     def files(self, member: Target) -> dict[str, bytes]:
         """Return what a member's host gets. A later edit of the directory does not change it."""
@@ -149,19 +167,24 @@ class Site:
 
     def read(self) -> None:
         """Read the status of every host."""
-        self.statuses = for_each(self._status, [*self.members, *self.retired])
+        statuses = for_each(self._status, self.members)
+        # A host whose address has changed still has the retired member with the old peer URL.
+        hosts = {(each.name, each.peer_url): member.host for member, each in statuses.items()}
+        self.retired = [
+            retired._replace(host=hosts.get((retired.name, retired.peer_url), retired.host))
+            for retired in self.retired
+        ]
+        self.statuses = statuses | for_each(self._status, self.retired)
 
     def _status(self, target: Target) -> Status:
         if target.host in self.unreachable:
             return Status(Program.UNREACHABLE)
         if target in self.members:
             return remote.status(self.login(target), self.files(target))
-        if [target.name, target.peer_url] not in self.description.to_clean:
-            return Status(Program.MISSING)
         try:
             found = self._connect(target, partial(remote.status, timeout_s=_RETIRED_TIMEOUT_S))
             is_unmanaged = not found.name and target.host not in self._locks
-            if is_unmanaged and remote.has_keys(self.login(target)):
+            if is_unmanaged and self.may_have_keys(target) and remote.has_keys(self.login(target)):
                 raise ToolError(
                     f"{target.host} no longer has petcd or its configuration; delete the member's "
                     "files and etcdctl.env in /etc/etcd there"
@@ -171,8 +194,15 @@ class Site:
             return Status(Program.UNREACHABLE)
         return found if self.is_installed(target, found) else Status(Program.MISSING)
 
+    def may_have_keys(self, retired: Target) -> bool:
+        """Return whether no earlier run has seen the retired member's host without its keys."""
+        return [retired.name, retired.peer_url] in self.description.to_clean
+
     def is_installed(self, target: Target, status: Status) -> bool:
         """Return whether a host with this `status` has the files of `target`."""
+        namesakes = (each for each in (*self.members, *self.retired) if each.name == target.name)
+        if status.peer_url in {each.peer_url for each in namesakes} - {target.peer_url}:
+            return False
         return (status.name, status.token) == (target.name, self.description.cluster)
 
     def serving(self) -> list[Target]:

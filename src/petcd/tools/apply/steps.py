@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 
 from petcd.tools import ToolError
-from petcd.tools.apply import remote
+from petcd.tools.apply import recovery_commands, remote
 from petcd.tools.apply.ordering import Action, Step, Target
 from petcd.tools.apply.packages import Package
 from petcd.tools.apply.site import Site
@@ -75,7 +75,12 @@ class Steps:
             case Action.REMOVE:
                 remote.remove_member(site.login(site.serving()[0]), target.peer_url, self.progress)
                 self.await_write(site.serving()[0])
+            case Action.SET_ASIDE:
+                survey.old_data.stop_and_check(site, target, self.progress)
+                recovery_commands.stop(login, self.progress)
+                recovery_commands.set_aside(login, self.progress)
             case Action.CLEAN:
+                survey.old_data.stop_and_check(site, target, self.progress)
                 remote.retire(login, target.name, self.progress)
 
     def progress(self, line: str) -> None:

@@ -2,9 +2,11 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from itertools import permutations
 
 from petcd.tools import ToolError
-from petcd.tools.apply import freshness, remote
+from petcd.tools.apply import freshness, old_data, remote
+from petcd.tools.apply.old_data import OldData
 from petcd.tools.apply.ordering import Action, Listed, Program, State, Step, Target
 from petcd.tools.apply.packages import Comparison, Package
 from petcd.tools.apply.remote import Preview
@@ -20,6 +22,7 @@ class Survey:
         notes: What the hosts keep, although the directory has something else or nothing.
         edits: The settings in which a host will still differ from the directory.
         upgrades: The installed version of each host with a complete, older package.
+        old_data: The data of other histories, none of which has writes that must be kept.
     """
 
     states: list[State] = field(default_factory=list)
@@ -28,6 +31,7 @@ class Survey:
     notes: list[str] = field(default_factory=list)
     edits: list[str] = field(default_factory=list)
     upgrades: dict[Target, str] = field(default_factory=dict)
+    old_data: OldData = field(default_factory=OldData)
 
 
 def take_survey(site: Site, package: Package | None, *, discards_edits: bool) -> Survey:
@@ -42,13 +46,14 @@ def take_survey(site: Site, package: Package | None, *, discards_edits: bool) ->
         lambda member: remote.export(site.login(member)),
     )
     survey = Survey(listed=_member_list(site))
+    survey.old_data = old_data.survey(site, survey.listed)
     comparisons = _compare_packages(site, package) if package else {}
     previews = for_each(
         lambda member: _preview(site, member, discards_edits),
         filter(lambda member: _can_preview(site, member), site.members),
     )
     for target in site.statuses:
-        state = _state(site, target)
+        state = _state(site, target, survey.old_data)
         if target in comparisons:
             state = _with_package(state, comparisons[target], survey)
         if target in previews:
@@ -60,27 +65,34 @@ def take_survey(site: Site, package: Package | None, *, discards_edits: bool) ->
 def _member_list(site: Site) -> tuple[Listed, ...]:
     if not (serving := site.serving()):
         return ()
-    listed = site.statuses[serving[0]].members
-    for other in serving:
-        if set(listed).isdisjoint(site.statuses[other].members):
+    for one, other in permutations(serving, 2):
+        if not any(other.peer_url in entry.peer_urls for entry in site.statuses[one].members):
             raise ToolError(
-                f"{serving[0].name} and {other.name} serve separate clusters; stop one of "
-                "them, and run `etcdutl set-aside` on its host"
+                f"{one.name} ({one.host}) and {other.name} ({other.host}) serve separate clusters; "
+                "stop the members of one cluster with `systemctl stop etcd`, and run this command "
+                "again"
             )
-    return listed
+    return site.statuses[serving[0]].members
 
 
-def _state(site: Site, target: Target) -> State:
+def _state(site: Site, target: Target, old: OldData) -> State:
     status = site.statuses[target]
     is_installed = site.is_installed(target, status)
     links = (link for member in site.serving() for link in site.statuses[member].broken_links)
+    healthy = (url for member in site.serving() for url in site.statuses[member].healthy_voters)
+    # A retired member that only SSH cannot reach must keep voting until its successor votes.
+    is_healthy = target in site.retired and target.host in site.unreachable
+    is_healthy = is_healthy and target.peer_url in healthy
     return State(
         target,
         status.program,
         is_retired=target not in site.members,
         was_retired=target in site.former and not site.is_recovering,
         is_installed=is_installed,
-        is_serving=is_installed and status.is_serving,
+        is_serving=(is_installed and status.is_serving) or is_healthy,
+        was_member=is_installed and status.was_member and not site.is_recovering,
+        has_data=is_installed and status.has_data,
+        is_foreign=target in old.foreign,
         has_traces=status.has_traces,
         differs=target in site.members,
         cut_off_from=frozenset(peer for own, peer in links if own == target.peer_url),

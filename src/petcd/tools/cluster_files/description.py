@@ -12,6 +12,7 @@ import math
 import os
 import secrets
 from dataclasses import asdict, dataclass, field, fields
+from typing import TypedDict
 
 from petcd.base.saved_text import decode
 from petcd.storage.files import replace_file
@@ -42,6 +43,22 @@ _NEW_LINK = ".new"
 _NEW_FOR = datetime.timedelta(hours=24)
 
 
+class Recovery(TypedDict):
+    """The copy from which `petcd apply --recover` has made a cluster.
+
+    Attributes:
+        parent: The copy's timeline.
+        child: The new cluster's timeline, or "" until that cluster has served clients.
+        term: The term of the copy's last entry, or 0 for a backup.
+    """
+
+    parent: str
+    child: str
+    revision: int
+    term: int
+    index: int
+
+
 @dataclass(slots=True)
 class Description:
     """The content of `cluster.json`. Without the production setup, it lists no members.
@@ -52,7 +69,7 @@ class Description:
         days: The lifetime of certificates.
         own_days: The certificate files that have another lifetime.
         members: The members' names.
-        retired: The name and the peer URL of each member that was ever retired.
+        retired: The name and the peer URL of each member that was retired, and not forgotten.
         history: The time, an ID and a summary of each version, oldest first.
         latest: The last version of `history`.
         origin: The members as a directory of 0.5.0 had them, until they have been applied.
@@ -62,6 +79,7 @@ class Description:
         awaits_apply: A step of a CA rotation has not reached all hosts yet.
         to_clean: The retired members whose hosts may still have keys.
         must_clean: Those among them that were retired without --lost. `petcd apply` fails for them.
+        recoveries: The recoveries that this directory has made, oldest first.
     """
 
     cluster: str = ""
@@ -79,6 +97,7 @@ class Description:
     awaits_apply: bool = False
     to_clean: list[list[str]] = field(default_factory=list)
     must_clean: list[str] = field(default_factory=list)
+    recoveries: list[Recovery] = field(default_factory=list)
 
     @property
     def stamp(self) -> Stamp:

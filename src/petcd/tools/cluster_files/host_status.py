@@ -26,12 +26,13 @@ def status(source: str = "") -> dict[str, Any]:
     retired = None if member else retirement.last_stamp()
     stamp = installation.stamp_in(os.path.join(place, INSTALLED)) if member else retired
     members, write_error = [], "the member does not serve clients"
-    broken_links = []
+    healthy: list[str] = []
+    broken_links: list[tuple[str, str]] = []
     if member:
         cluster = LiveCluster(member.config, place)
         if members := cluster.serving([cluster.own_url]).get(cluster.own_url, []):
             write_error = cluster.write_error(cluster.own_url)
-            broken_links = cluster.broken_links()
+            healthy, broken_links = cluster.health()
     planned = None
     if source and not member:
         planned = member_from(checked_config(installation.read_source(source), {}))
@@ -48,6 +49,7 @@ def status(source: str = "") -> dict[str, Any]:
         "interrupted": bool(rollback.pending()),
         "was_member": bool(member) and os.path.exists(os.path.join(place, INSTALLED, HAS_RUN)),
         "members": [asdict(listed) | {"id": f"{listed.id:x}"} for listed in members],
+        "healthy_voters": healthy,
         "broken_links": broken_links,
         **_storage(member or planned),
     }

@@ -124,13 +124,14 @@ class LiveCluster:
             if peer.ID in member_ids and (state.member_id in own_ids) != (peer.ID in own_ids)
         }
 
-    def broken_links(self) -> list[tuple[str, str]]:
-        """Return the peer URLs of each pair of healthy voters that cannot reach each other."""
-        links = _broken_links_in(self._survey(_BRIEF_TIMEOUT_S))
+    def health(self) -> tuple[list[str], list[tuple[str, str]]]:
+        """Return the healthy voters, and each pair of them with a broken link, by peer URL."""
+        survey = self._survey(_BRIEF_TIMEOUT_S)
+        links = _broken_links_in(survey)
         if links:  # A member that has just started may still be connecting.
             time.sleep(2 * _POLL_S)
             links &= _broken_links_in(self._survey(_BRIEF_TIMEOUT_S))
-        return sorted(links)
+        return [url for voter in survey.healthy_voters for url in voter.peer_urls], sorted(links)
 
     def check_links(self, urls: Sequence[str], before: dict[tuple[int, int], bool]) -> None:
         """Fail unless the `links` that worked before a restart work again.

@@ -9,14 +9,29 @@ from urllib.parse import urlsplit
 import pytest
 
 from petcd.tools import ToolError
-from petcd.tools.apply import packages, preflight, remote
+from petcd.tools.apply import lost_hosts, packages, preflight, recovery_commands, remote
 from petcd.tools.apply.ordering import Listed, Program
 from petcd.tools.apply.packages import Package
 from petcd.tools.apply.remote import Files, Preview, Status
 from petcd.tools.apply.ssh import Login, Unreachable
 from petcd.tools.cluster_files.settings_file import SettingsFile
 from petcd.tools.cluster_files.stamp import STAMP, Stamp
+from petcd.tools.recover.copies import Copies, Log
 from tests.support.tools.petcd_commands import run_petcd
+
+
+def log(number: int, index: int, voters: int = 5) -> Log:
+    return Log(
+        timeline="old",
+        cluster_id=1,
+        member_id=number,
+        voters=tuple(range(1, voters + 1)),
+        term=2,
+        index=index,
+        commit=index,
+        revision=index,
+        is_running=True,
+    )
 
 
 class Hosts:
@@ -32,6 +47,7 @@ class Hosts:
         self.facts: dict[str, preflight.Facts] = {}
         self.held_ports: dict[str, str] = {}
         self.blocked: set[tuple[str, str]] = set()  # by source host and URL
+        self.open_to_admin: set[str] = set()  # URLs of hosts that are `down`
         self.obstacles: dict[str, str] = {}
         self.restarted: list[str] = []
         self.after_install: Callable[[], None] = lambda: None
@@ -100,6 +116,12 @@ class Hosts:
         closed += [url for url in urls if (login.host, url) in self.blocked]
         return dict.fromkeys(closed, "Connection refused")
 
+    def open_urls(self, urls: Iterable[str]) -> set[str]:
+        return self.open_to_admin.intersection(urls)
+
+    def copies(self, login: Login, files: Files | None, backup_dir: str) -> Copies:
+        return Copies(log=log(1, 1))
+
     def export(self, login: Login) -> dict[str, bytes]:
         return self.files[login.host]
 
@@ -123,6 +145,8 @@ def new(
     monkeypatch.setattr(remote, "await_start", lambda login: None)
     for name in "inspect", "listening", "failed_connections":
         monkeypatch.setattr(preflight, name, getattr(hosts, name))
+    monkeypatch.setattr(lost_hosts, "open_urls", hosts.open_urls)
+    monkeypatch.setattr(recovery_commands, "copies", hosts.copies)
     monkeypatch.setattr(packages, "installed_version", lambda to: hosts.packages.get(to.host, ""))
     monkeypatch.setattr(Package, "check", lambda package, login: None)
     monkeypatch.setattr(Login, "locked", lambda login: hosts.reach(login))

@@ -8,27 +8,14 @@ import pytest
 
 from petcd.tools import ToolError
 from petcd.tools.apply import recovery_commands, remote, steps
+from petcd.tools.apply.ordering import Listed
 from petcd.tools.apply.remote import Files, Status
 from petcd.tools.apply.ssh import Login
 from petcd.tools.recover.copies import Backup, Copies, Log
-from tests.integration.tools.apply.conftest import Hosts
+from tests.integration.tools.apply.conftest import Hosts, log
 
 RECOVER = "apply --recover --yes"
 COMMANDS = ("stop", "set_aside", "check_recovery", "recover", "verify", "restore", "start")
-
-
-def log(number: int, index: int, voters: int = 5) -> Log:
-    return Log(
-        timeline="old",
-        cluster_id=1,
-        member_id=number,
-        voters=tuple(range(1, voters + 1)),
-        term=2,
-        index=index,
-        commit=index,
-        revision=index,
-        is_running=True,
-    )
 
 
 def backup(index: int) -> Backup:
@@ -47,6 +34,7 @@ class Disks:
         self.backups: dict[str, Backup] = {}
         self.aside: list[Log] = []
         self.stopped: set[str] = set()
+        self.old_quorum: set[str] = set()  # the hosts that serve the old cluster
         self.origin = 0
         self.changes = 0
         self.failing = -1
@@ -54,6 +42,9 @@ class Disks:
 
     def status(self, login: Login, files: Files | None = None, timeout_s: float = 0) -> Status:
         found = self.hosts.status(login)
+        if login.host in self.old_quorum and not self.stopped & self.old_quorum:
+            old = (Listed(f"m{n}", (f"https://h{n}:2380",)) for n in range(1, 6))
+            found = replace(found, members=tuple(old))
         has_data = found.is_serving or login.host in self.logs
         has_backup = login.host in self.backups
         has_traces = has_data or has_backup
@@ -70,6 +61,8 @@ class Disks:
 
     def copies(self, login: Login, files: Files | None, backup_dir: str) -> Copies:
         own = self.logs.get(login.host)
+        if not own and login.host in self.hosts.voters:
+            own = replace(log(1, 1), timeline="new", cluster_id=2, revision=10**9)
         backups = (self.backups[login.host],) if login.host in self.backups else ()
         is_running = login.host not in self.stopped
         return Copies(log=own and replace(own, is_running=is_running), backups=backups)
@@ -81,6 +74,11 @@ class Disks:
         assert login.host in self.stopped
         if login.host in self.logs:
             self.aside.append(self.logs.pop(login.host))
+
+    def retire(self, login: Login, name: str, report: object) -> None:
+        self.stop(login)
+        self.set_aside(login)
+        self.hosts.retire(login, name, report)
 
     def check_recovery(self, login: Login) -> None:
         assert login.host in self.stopped
@@ -96,7 +94,8 @@ class Disks:
         self._create(login, chosen.index)
 
     def _create(self, login: Login, index: int) -> None:
-        assert login.host in self.stopped and not self.logs and not self.origin
+        assert login.host in self.stopped and not self.origin
+        assert self.logs.keys() <= self.old_quorum
         self.origin = index
         self.logs[login.host] = replace(log(1, 1, voters=1), cluster_id=2, revision=10**9)
 
@@ -124,6 +123,7 @@ def disks(hosts: Hosts, monkeypatch: pytest.MonkeyPatch) -> Disks:
     monkeypatch.setattr(steps, "SETTLE_S", 0)
     monkeypatch.setattr(remote, "status", found.status)
     monkeypatch.setattr(remote, "preview", found.preview)
+    monkeypatch.setattr(remote, "retire", found.retire)
     monkeypatch.setattr(remote, "install", found.changing(found.install, drops_report=False))
     monkeypatch.setattr(recovery_commands, "copies", found.copies)
     for name in COMMANDS:
@@ -253,3 +253,96 @@ def test_a_recovery_ends_with_its_first_write_even_if_a_host_has_an_edit(disks: 
     disks.hosts.edits["h1"] = ["max-txn-ops is 5"]
     assert "edited on a host" in disks.hosts.run(RECOVER, 1)
     assert "needs no recovery" in disks.hosts.run(RECOVER, 1)
+
+
+def lose_hosts(disks: Disks, backup_index: int = 15) -> None:
+    """Lose m3 to m5, and describe m6."""
+    lose_quorum(disks, 0)
+    disks.backups = {"h1": backup(backup_index)}
+    disks.hosts.down = {"h3", "h4", "h5"}
+    disks.hosts.run("init --retire m3,m4,m5 --lost --member m6=h6")
+
+
+def boot_lost_hosts(disks: Disks, index: int) -> None:
+    disks.old_quorum, disks.hosts.down = disks.hosts.down, set()
+    disks.logs |= {f"h{n}": log(n, index) for n in (3, 4, 5)}
+
+
+@pytest.mark.parametrize("failing", [1, 4, 5, 7])
+def test_a_repeated_recovery_keeps_the_writes_of_hosts_that_have_returned(
+    disks: Disks, failing: int
+) -> None:
+    lose_hosts(disks)
+    disks.failing, disks.fails_after = failing, True
+    assert "lost the connection" in disks.hosts.run(RECOVER, 1)
+    boot_lost_hosts(disks, 383)
+    output = disks.hosts.run(RECOVER, 1)
+    assert disks.changes == failing and {"h3", "h4", "h5"} <= disks.logs.keys()
+    assert ("m3 (h3) has 363 later writes" if failing > 1 else "m3, m4, m5 serve") in output
+    disks.hosts.run(f"{RECOVER} --discard-writes h3,h4,h5")
+    assert disks.hosts.voters == set(disks.hosts.files) == {"h1", "h2", "h6"}
+
+
+@pytest.mark.parametrize(("backup_index", "count"), [(15, 106), (25, 101)])
+def test_later_writes_are_set_aside_only_with_a_flag_that_names_each_host(
+    disks: Disks, backup_index: int, count: int
+) -> None:
+    hosts = disks.hosts
+    lose_hosts(disks, backup_index)
+    hosts.run(RECOVER)
+    boot_lost_hosts(disks, 126)
+    for command in "apply --yes", "apply --dry-run", "apply --yes --discard-writes h3,m4":
+        output = hosts.run(command, 1)
+        assert f"m5 (h5) has {count} later writes" in output and "petcd load" in output
+    assert "no such host" in hosts.run("apply --yes --discard-writes h9", 1)
+    assert len(disks.logs) == 3 and not disks.stopped
+    hosts.run("apply --yes --discard-writes h3,h4,h5")
+    assert set(hosts.files) == {"h1", "h2", "h6"}
+
+
+def test_data_without_later_entries_is_set_aside_unless_it_grows_before_the_stop(
+    disks: Disks, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def stop(login: Login, report: object) -> None:
+        if login.host == "h4":
+            disks.logs["h4"] = log(4, 21)
+
+    lose_hosts(disks)
+    disks.hosts.run(RECOVER)
+    boot_lost_hosts(disks, 20)
+    monkeypatch.setattr(recovery_commands, "stop", stop)
+    assert "m4 (h4) has 1 later write " in disks.hosts.run("apply --yes", 1)
+    assert disks.logs.keys() == {"h4", "h5"}
+
+
+def test_a_cleaned_host_that_returns_with_its_old_disk_is_noticed(disks: Disks) -> None:
+    hosts, old_files = disks.hosts, dict(disks.hosts.files)
+    lose_hosts(disks)
+    hosts.run(RECOVER)
+    boot_lost_hosts(disks, 20)
+    hosts.run("apply --yes")
+    hosts.files["h3"], disks.logs["h3"] = old_files["h3"], replace(log(3, 20), term=3)
+    assert "m3 (h3) has no later revision" in hosts.run("apply --yes", 1)
+    hosts.run("init --forget m3")
+    assert "m3" not in hosts.run("apply --yes")
+
+
+def test_a_lost_member_that_only_the_admin_machine_reaches_is_a_second_cluster(
+    disks: Disks,
+) -> None:
+    hosts, refusal = disks.hosts, "still accepts connections at https://h4:2379"
+    lose_hosts(disks)
+    hosts.open_to_admin = {"https://h4:2379"}
+    assert refusal in hosts.run(RECOVER, 1) and not disks.changes
+    hosts.run(f"{RECOVER} --discard-writes h4")
+    before = dict(hosts.files)
+    hosts.run("init --renew --all")
+    assert refusal in hosts.run("apply --yes", 1) and hosts.files["h1"] != before["h1"]
+
+
+def test_a_recovery_keeps_a_members_data_of_another_timeline(disks: Disks) -> None:
+    lose_quorum(disks, 15)
+    disks.logs["h1"] = replace(log(1, 10), timeline="other")
+    assert "m1 (h1) has data of another history" in disks.hosts.run(f"{RECOVER} --timeline old", 1)
+    assert not disks.changes
+    disks.hosts.run(f"{RECOVER} --timeline old --discard-writes h1")
