@@ -194,6 +194,25 @@ def test_a_late_acknowledgment_does_not_end_another_delivery(petcd_server: petcd
     asyncio.run(main())
 
 
+def test_a_queue_that_closes_while_it_resumes_a_claim_keeps_no_lease(petcd_server) -> None:
+    async def main() -> None:
+        async with WatchedClient(petcd_server) as ann:
+            queue = ann.queue("q")
+            await queue.push("1")
+            job, grant = await queue.pull(), ann._leases.grant
+
+            async def close_and_grant(*arguments, **options) -> object:
+                await queue.close()
+                return await grant(*arguments, **options)
+
+            ann._leases.grant = close_and_grant
+            await job._lease.revoke()
+            await queue._held._resume_all(job._lease)
+            assert not await ann.leases.list()
+
+    asyncio.run(main())
+
+
 def test_jobs_of_one_client_share_a_lease_that_tracks_their_age(petcd_server: petcd.Server) -> None:
     with petcd.Client(petcd_server.endpoint) as client:
         for name in ("a", "b"):

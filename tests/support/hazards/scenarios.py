@@ -362,7 +362,9 @@ class Queue(Scenario):
             await self.send(client, f"{self.name}-other", "second job")
 
     inherit = Holding.inherit
-    wake = Holding.wake
+
+    async def wake(self):
+        assert self.held.lost or await self.is_valid(self.held.guard)  # It may have resumed.
 
     async def time_out(self, client, hasty):
         await gives_up(lambda: self.queue.pull(TIMEOUT_S), may_raise=False)

@@ -71,6 +71,7 @@ class Claims:
         """The session leases that may have claims."""
         self._outcomes = outcomes
         self._on_requeue = on_requeue
+        self._closes = 0
         self._held: dict[Delivery, None] = {}
         """The deliveries that a worker still has."""
         self._running: dict[Delivery, tuple[Owner, object, Signal]] = {}
@@ -113,6 +114,7 @@ class Claims:
         for finished, owner in self._cleanups.copy().items():
             if not owner.is_inherited:
                 context.wait(finished, until)
+        self._closes += 1
         self._held.clear()
         self.leases.clear()
         wait_s = None if until == inf else max(until - context.io.now(), GRACE_S)
@@ -133,12 +135,15 @@ class Claims:
     # -- resuming ----------------------------------------------------------------------------------
 
     def _resume_all(self, lost: Lease) -> None:
+        closes = self._closes
         for delivery in self._held.copy():
             if delivery.lease is lost:
                 with suppress(e.ClientError):  # The claim then expires.
                     self._persist(partial(self._resume, delivery))
                     if delivery not in self._held:  # The worker gave the job up in the meantime.
                         self._persist(partial(self._outcomes.release, delivery))
+        if self._closes != closes and not self._held:  # `close` has missed the new lease.
+            self.writers.owner.close()
 
     def _resume(self, delivery: Delivery, until: float) -> None:
         """Move a claim to the current session lease, if the claim still exists."""
