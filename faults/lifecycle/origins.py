@@ -106,7 +106,7 @@ def _debian_files(site: Site, name: str) -> dict[Path, str]:
     if name != "h3":
         lines = [f"ETCD_{flag.upper().replace('-', '_')}={text}\n" for flag, text in flags.items()]
         return {defaults: "".join(lines)}
-    flags |= {"name": name, "data-dir": "/var/lib/etcd/from-file"}
+    flags |= {"name": name, "data-dir": "/var/lib/etcd/from-file", "enable-grpc-gateway": "false"}
     return {
         defaults: f'DAEMON_ARGS="--config-file {config}"\n',
         config: "".join(f"{flag}: {text}\n" for flag, text in flags.items()),

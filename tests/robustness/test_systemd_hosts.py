@@ -250,7 +250,8 @@ DEBIAN_SETUPS = {
     "config-file": (
         {
             "/etc/default/etcd": 'DAEMON_ARGS="--config-file /etc/etcd.yaml"\n',
-            "/etc/etcd.yaml": "name: from-file\ndata-dir: /var/lib/etcd/from-file\n",
+            "/etc/etcd.yaml": "name: from-file\ndata-dir: /var/lib/etcd/from-file\n"
+            "enable-grpc-gateway: false\n",
         },
         "from-file",
     ),
