@@ -100,6 +100,8 @@ def _storage_commands(member: Surveyed, found: Found) -> list[str]:
             return [f"ls -ld {setting(member, 'backup-dir')}", _free_space(member, "backup-dir")]
         case "backup_disk_nearly_full" | "backup_disk_filling" | "backup_shortened":
             return [_free_space(member, "backup-dir")]
+        case "offsite_copy_missing" | "offsite_copy_stale" if _lacks_rclone(member):
+            return ["apt-get install -y rclone  # or with this host's package manager"]
         case "backup_verification_incomplete":
             return ["df -h"]
         case "file_unusable" if "path" in found.params:
@@ -108,6 +110,11 @@ def _storage_commands(member: Surveyed, found: Found) -> list[str]:
             directory = setting(member, "data-dir")
             return [f"du -sh {directory}/{quote(path)}" for path in member.disks.set_aside]
     return [LOG]
+
+
+def _lacks_rclone(member: Surveyed) -> bool:
+    backup = member.known.backup
+    return bool(backup and backup.remote and backup.remote.failure == "cannot run rclone")
 
 
 def _free_space(member: Surveyed, flag: str = "data-dir") -> str:

@@ -87,6 +87,8 @@ CAUSES: dict[str, tuple[str, ...]] = {
     "alarm_corrupt": ("hash_mismatch",),
     "backup_not_restorable": ("other_history", "backup_other_history", "backup_failing"),
     "backup_verification_failed": ("backup_key_mismatch", "backup_not_restorable"),
+    "offsite_copy_missing": (*_BACKUP, "backup_failing", "backup_stale"),
+    "offsite_copy_stale": (*_BACKUP, "backup_failing"),
     "backup_stale": (*_BACKUP, "backup_failing", "backup_not_restorable", *_ABSENT, *_OUTAGE),
 }
 """The findings that explain a finding about the same member. There are no cycles."""

@@ -392,8 +392,23 @@ def _check_backups(survey: Survey, options: Options) -> Results:
             yield finding("backup_stale", WARNING, each, age=_duration(backup.age_ms / 1000))
         if backup.is_verification_failing:
             yield finding("backup_verification_failed", CRITICAL, each)
+    yield from _check_remote_copies(survey, options)
     yield from _check_backup_directories(survey)
     yield from _check_backup_setup(survey, has_backup=bool(backups))
+
+
+def _check_remote_copies(survey: Survey, options: Options) -> Results:
+    backups = {each: facts.backup for each, facts in survey.responding if facts.backup}
+    copies = {each: backup.remote for each, backup in backups.items() if backup.remote}
+    for each, copy in copies.items():
+        age_s = copy.age_ms / 1000
+        if age_s > options.backup_age_max_s or (copy.failure and not copy.has_copied):
+            code = "offsite_copy_stale" if copy.has_copied else "offsite_copy_missing"
+            details = copy.failure and f"the last attempt failed ({copy.failure})"
+            yield finding(code, WARNING, each, age=_duration(age_s), details=details)
+    # The backup directory itself may be on another site, so this is no finding.
+    if backups and not copies and survey.is_installed:
+        yield unchecked("no_remote")
 
 
 def _check_backup_setup(survey: Survey, *, has_backup: bool) -> Results:

@@ -70,6 +70,12 @@ BACKUP = (
         "adding to the backup, and 0 otherwise.",
     ),
 )
+REMOTE_COPY = Gauge(
+    "petcd_backup_remote_age_seconds",
+    "age_ms",
+    "The time since --backup-remote last had all backup files, at most the member's uptime.",
+    1000,
+)
 VERIFICATION = Gauge(
     "petcd_backup_verification_failed",
     "is_verification_failing",

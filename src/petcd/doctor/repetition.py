@@ -24,6 +24,8 @@ _SAME_IF_EQUAL: dict[str, tuple[str, ...]] = {
     "disk_too_small": (),
     "member_starting": ("reason",),
     "member_waiting": (),
+    "offsite_copy_missing": (),
+    "offsite_copy_stale": (),
     "quota_lowered": (),
     "quota_nearly_full": (),
     "scrub_overdue": (),

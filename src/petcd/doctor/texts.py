@@ -3,6 +3,11 @@
 Codes and parameter names are stable, because scripts match them and the console translates them.
 """
 
+_CHECK_REMOTE = (
+    "Install rclone, and check --backup-remote, its credentials and the network. The member's log "
+    "has rclone's error. The member then copies all missing files by itself."
+)
+
 FINDINGS: dict[str, tuple[str, str]] = {
     "different_clusters": (
         "The endpoints belong to different clusters: {clusters}. This report covers only one.",
@@ -280,6 +285,14 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "Check that the member's backup directory is mounted, writable and not full. The member's "
         "log names the cause.",
     ),
+    "offsite_copy_missing": (
+        "Member {member} has made no off-site copy of its backup since it started {age} ago.",
+        _CHECK_REMOTE,
+    ),
+    "offsite_copy_stale": (
+        "The off-site copy of the backup of member {member} has not advanced for {age}.",
+        _CHECK_REMOTE,
+    ),
     "certificate_expiring": (
         "The {use} certificate of member {member} expires on {date}.",
         "Renew the certificate before that date, and replace the file on the member.",
@@ -348,6 +361,7 @@ REASONS: dict[str, str] = {
     "not_measured": "the member has no measurement yet, or does not report it",
     "hidden_certificates": "the member does not report its peer and CA certificates",
     "not_requested": "this check runs only on request",
+    "no_remote": "no member has --backup-remote, so no off-site copy is known",
     "skipped": "skipped with --skip",
     "needs_root": "this check requires the root role",
     "no_leader": "the cluster has no leader",

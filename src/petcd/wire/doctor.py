@@ -45,6 +45,15 @@ class ClientCertificate(Message):
     unix_s: int = field(3, INT64)
 
 
+class RemoteCopyFacts(Message):
+    """A member's copy at `--backup-remote`. It was last complete ``age_ms`` ago, or not yet in this
+    process unless ``has_copied``. ``failure`` is the result of a failed last attempt."""
+
+    age_ms: int = field(1, INT64)
+    has_copied: bool = field(2, BOOL)
+    failure: str = field(3, STRING)
+
+
 class BackupFacts(Message):
     """The state of a member's continuous backup. ``age_ms`` is the age of the newest state that the
     backup can restore, and ``snapshot_unix_s`` the time of its newest snapshot."""
@@ -54,6 +63,7 @@ class BackupFacts(Message):
     failures: int = field(3, INT64)
     is_verification_failing: bool = field(4, BOOL)
     has_key_mismatch: bool = field(5, BOOL)
+    remote: RemoteCopyFacts | None = field(6, RemoteCopyFacts)
 
 
 class ScrubFacts(Message):

@@ -7,7 +7,9 @@ MASK = "xxxxx"
 # match therefore stays inside one JSON string.
 _PASSWORD = re.compile(r'(://[^\s":/]*:)(?!//)(?:\\.|(?!://)[^\s"\\])*@')
 _TYPED_PASSWORD = re.compile(r":(?!//)(?:(?!://).)*@", re.DOTALL)
-_ASSIGNED = re.compile(r"((?:pas+w\w*|user(?:name)?|token)[=:\s]).+", re.DOTALL | re.IGNORECASE)
+_ASSIGNED = re.compile(
+    r"((?:pas+w\w*|user(?:name)?|token|backup-remote)[=:\s]).+", re.DOTALL | re.IGNORECASE
+)
 _AFTER_USER = re.compile(r":(?!//).+", re.DOTALL)
 _AFTER_NAME = re.compile(r"[=:\s].*", re.DOTALL)
 # A private key in PEM format, the same in base64 as in a Kubernetes Secret, or a backup key.

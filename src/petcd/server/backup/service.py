@@ -5,6 +5,7 @@ thread and never block, unless their docstring says otherwise.
 """
 
 import asyncio
+import re
 import time
 from functools import partial
 from random import random
@@ -29,6 +30,7 @@ from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import BackupError, KeyRejected
 from petcd.storage.backup.hook import Hook
 from petcd.storage.backup.housekeeping import Housekeeper
+from petcd.storage.backup.remote_copy import RemoteCopy
 from petcd.storage.backup.shortage import FILLING
 from petcd.wire.doctor import BackupFacts
 
@@ -43,11 +45,13 @@ REPEAT_S = 60.0
 SNAPSHOT_JITTER = 0.05
 # The longest time for which the stream's thread gets no item.
 WAKE_S = 0.45
-# How long a shutdown waits for the last files, and then for the hook command.
+# How long a shutdown waits for the last files, and then for each command that copies them.
 STOP_WAIT_S = 2.0
 WRONG_KEY = "not writing the backup, because --backup-key-file cannot decrypt it"
 _HOOK_FAILED = "the backup hook command failed"
+_REMOTE_FAILED = "cannot copy the backup to --backup-remote"
 _CLEANUP_FAILED = "cannot check, merge or delete backup files"
+_RCLONE_TIME = re.compile(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d ")
 
 
 def _keys(path: str) -> Keys | None:
@@ -100,10 +104,12 @@ class BackupService:
         self._restorable_s = self._started_s = time.monotonic()
         self._is_interrupted = self._is_key_rejected = self._is_filling = False
         thread_log = _LoopLog(self._loop, log)
-        self._hook = self._verifier = None
+        self._hook = self._remote = self._verifier = None
         if backup.hook:
             report = partial(self._report_from_thread, _HOOK_FAILED)
             self._hook = Hook(backup.hook, timeout_s=backup.hook_timeout_s, report=report)
+        if backup.remote:
+            self._remote = RemoteCopy(backup.directory, backup.remote, self._remote_failed)
         directory = BackupDirectory(backup.directory)
         quota_bytes = engine.member.applier.quota.configured_bytes
         self._housekeeper = Housekeeper(
@@ -214,6 +220,10 @@ class BackupService:
     def _report_from_thread(self, message: str, error: str) -> None:
         self._loop.call_soon_threadsafe(self._report, message, error)
 
+    def _remote_failed(self, error: str) -> None:
+        """Log the lines of rclone without their times, so that a repetition is recognized."""
+        self._report_from_thread(_REMOTE_FAILED, _RCLONE_TIME.sub("", error))
+
     def _count_failure(self, message: str, error: str) -> None:
         self._failures += 1
         self._is_interrupted = self._is_interrupted or not self.is_open()
@@ -290,12 +300,14 @@ class BackupService:
             failures=self._failures,
             is_verification_failing=self._verifier is not None and self._verifier.is_failing,
             has_key_mismatch=self._has_key_mismatch(),
+            remote=self._remote.facts() if self._remote else None,
         )
 
     def families(self) -> list[Family]:
         """Return the backup's metrics."""
         facts = self.facts()
         families = gauges.families_of(gauges.BACKUP, facts)
+        families += gauges.families_of([gauges.REMOTE_COPY], facts.remote)
         if (hook := self._hook) is not None:
             families += [
                 _family("hook_failures_total", "The total number of failed hooks.", hook.failures),
@@ -325,6 +337,8 @@ class BackupService:
                 self._log.warn("stopping without waiting for the backup directory")
                 break
             await asyncio.sleep(0.005)
+        if self._remote is not None:
+            await asyncio.to_thread(self._remote.close, STOP_WAIT_S)
         if self._hook is not None:
             await asyncio.to_thread(self._hook.close, STOP_WAIT_S)
             if self._hook.pending:
@@ -337,6 +351,8 @@ class BackupService:
         self._housekeeper.close()
         if self._hook is not None:
             self._hook.close(0.0)
+        if self._remote is not None:
+            self._remote.close(0.0)
         if self._verifier is not None:
             self._verifier.close()
 

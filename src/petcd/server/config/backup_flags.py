@@ -7,10 +7,11 @@ from collections.abc import Callable
 from typing import Any
 
 from petcd.base.frozen import Frozen
-from petcd.base.guards import STRICT
+from petcd.base.guards import STRICT, STRICT_SECRET
 from petcd.server.config.flag import Flag, Kind, petcd_only
 from petcd.server.config.flag_values import AUTO
 from petcd.storage.backup.hook import parse_command
+from petcd.storage.backup.remote_copy import check_destination
 from petcd.storage.backup.space import AUTO_RETENTION_COUNT, AUTO_RETENTION_S, Guarantee
 
 _INTERVAL_S_MIN = 1.0
@@ -46,6 +47,14 @@ BACKUP = petcd_only(
         "Minimum number of backup snapshots to retain with all later changes, regardless of age. "
         "'auto' keeps 2, or 1 on a full disk.",
         guard=None,
+    ),
+    Flag(
+        "backup-remote",
+        Kind.TEXT,
+        "",
+        "rclone destination that receives a copy of the backup, such as s3:bucket/etcd. The member "
+        "never deletes files there.",
+        guard=STRICT_SECRET,
     ),
     Flag(
         "backup-hook",
@@ -95,6 +104,7 @@ class BackupConfig(Frozen):
     retention_s: float
     retention_count: int
     guarantee: Guarantee
+    remote: str
     hook: tuple[str, ...]
     hook_timeout_s: float
     key_file: str
@@ -125,12 +135,15 @@ def backup_config(value: Callable[[str], Any], given: set[str]) -> BackupConfig 
         hook = parse_command(value("backup-hook"))
     except ValueError as error:
         raise ValueError(f"--backup-hook: {error}") from None
+    if remote := value("backup-remote"):
+        check_destination(remote, value("backup-dir"))
     return BackupConfig(
         directory=value("backup-dir"),
         snapshot_interval_s=value("backup-snapshot-interval"),
         retention_s=AUTO_RETENTION_S if period_s == AUTO else period_s,
         retention_count=AUTO_RETENTION_COUNT if count == AUTO else count,
         guarantee=Guarantee(period_s != AUTO, 1 if count == AUTO else count),
+        remote=remote,
         hook=hook,
         hook_timeout_s=value("backup-hook-timeout"),
         key_file=value("backup-key-file"),

@@ -276,6 +276,7 @@ QUIET: dict[str, tuple[str, ...]] = {
         "restoring the order of the database's commits",
         "stopping without waiting for the backup directory",
         "the backup hook has skipped some files",
+        "cannot copy the backup to --backup-remote",
         "the wall clock has jumped; restores by time may be ambiguous",
         "truncated a torn write at the end of the WAL",
         "failed to notify systemd",

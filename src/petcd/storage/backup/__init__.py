@@ -11,7 +11,7 @@ therefore restores to the same state even if a later release applies entries dif
     planning, replay, exact_users,          the state at a revision or time
     verification
     directory, timeline_names, rotation,    what a member and `petcd backup run` need to write
-    housekeeping, hook                      a backup continuously
+    housekeeping, hook, remote_copy         a backup continuously
     space, shortage, ages                   how a writer continues on a full disk
 
 All functions in this package block, so a member calls them on a worker thread.

@@ -14,6 +14,7 @@ interrupted installation completes it. `decision` and `service` handle systemd a
 
 import os
 import re
+import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -159,6 +160,7 @@ def plan(source: str, environment_path: str = CONFIG_FILE, *, discards_edits: bo
     variables = parse_variables(text)
     member = member_from(checked_config(planned, variables))
     _check_data(member, before, new.values)
+    _check_rclone(member, before)
     result = Plan(source, place, path, environment_path, variables, member, before)
     _plan_keys(result, is_known=file is not None)
     result.put(path, planned.text.encode())
@@ -512,6 +514,13 @@ def _check_data(
             f"{member.data_dir} has data that {whose}; to let {member.config.name} copy its "
             f"cluster's data instead, run `etcdutl set-aside --data-dir {member.data_dir}` first"
         )
+
+
+def _check_rclone(member: InstalledMember, before: InstalledMember | None) -> None:
+    """Refuse only a new destination, so that a lost rclone never blocks a renewal or a repair."""
+    backup, old = member.config.backup, before.config.backup if before else None
+    if backup and backup.remote and not (old and old.remote) and not shutil.which("rclone"):
+        raise InstallError("backup-remote needs rclone; install this host's rclone package")
 
 
 def _has_same_urls(one: InstalledMember, other: InstalledMember) -> bool:

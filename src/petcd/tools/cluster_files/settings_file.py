@@ -17,7 +17,7 @@ from petcd.server.config.config_file import parse_values, root_node, typed
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 
-SECRET_KEYS = re.compile("password|secret|auth-token|hook|user")
+SECRET_KEYS = re.compile("password|secret|auth-token|hook|remote|user")
 
 
 class SettingsFile:

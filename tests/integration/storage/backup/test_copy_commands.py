@@ -18,10 +18,7 @@ from tests.support.tools.backup_histories import Backup, random_history
 MANUAL = Path(__file__).parents[4] / "docs/operating/backup.md"
 HISTORY = random_history(3, 60)
 # The first file of the copy takes over a second, and the others wait for that file.
-SLOW = {
-    "rsync": "--bwlimit=1m",
-    "rclone": "--bwlimit=1M --transfers=1 --order-by=name --check-first",
-}
+SLOW = {"rsync": "--bwlimit=1m"}
 
 
 def start_copy(tool: str, source: Path, target: Path) -> subprocess.Popen[str]:
@@ -66,12 +63,3 @@ def test_a_copy_succeeds_and_restores_although_files_vanish(tmp_path: Path, tool
 def test_a_copy_of_a_missing_directory_fails(tmp_path: Path, tool: str) -> None:
     with start_copy(tool, tmp_path / "missing", tmp_path / "copy") as copy:
         assert copy.communicate()[1] and copy.returncode
-
-
-def test_the_hook_copies_a_file_under_its_relative_name(tmp_path: Path) -> None:
-    require_tool("rclone")
-    (hook,) = re.findall(r"```sh\n(#!.*?)```", MANUAL.read_text(), re.DOTALL)
-    (tmp_path / "file").write_text("data")
-    script = "PETCD_BACKUP_NAME=t/name\n" + hook.replace("remote:", "")
-    subprocess.run(["sh", "-c", script, "hook", "file"], cwd=tmp_path, check=True)
-    assert (tmp_path / "etcd/t/name").read_text() == "data"

@@ -37,6 +37,9 @@ def test_an_empty_directory_disables_backups_despite_other_backup_flags():
         ("--backup-dir=b --backup-retention=0", "--backup-retention must be at least 1s"),
         ("--backup-dir=b --backup-verify-interval=-1h", "-interval must be at least 1s"),
         ("--backup-dir=b --backup-retention-count=0", "-count must be at least 1"),
+        ("--backup-dir=b --backup-remote=copy", "must be an rclone destination"),
+        ("--backup-dir=/b --backup-remote=/b/copy", "must not overlap"),
+        ("--backup-remote=s3:copy", "requires --backup-dir"),
         ("--backup-dir=b --backup-hook='a", "--backup-hook: cannot split the command"),
     ],
 )
