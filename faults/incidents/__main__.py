@@ -140,7 +140,7 @@ def main() -> int:
     counts = {kind: sum(kind in each for each in results) for kind in Failure}
     print(f"{len(incidents)} incidents and {given.healthy} healthy clusters; logs: {given.logs}")
     print(", ".join(f"{kind.name}: {count}" for kind, count in counts.items()))
-    del counts[Failure.NEEDS_SSH]
+    del counts[Failure.NEEDS_SSH], counts[Failure.NEEDS_MANUAL_WORK]
     misses = max(counts.pop(Failure.CAUSE_NOT_FIRST), counts.pop(Failure.NOT_RECOVERED))
     return int(len(incidents) - misses < SHARE_MIN * len(incidents) or any(counts.values()))
 

@@ -62,8 +62,8 @@ class Follower:
 
     def _run(self, step: Json) -> bool:
         print(f"  {step['host']}$ {step['command']}")
-        host = step["host"] or ""
-        node = next((each for each in self._site.nodes if each.is_mentioned(host)), None)
+        host, machines = step["host"] or "", (*self._site.nodes, self._site.admin)
+        node = next((each for each in machines if each.is_mentioned(host)), None)
         if host and node is None:
             print("  no such host")
             return False

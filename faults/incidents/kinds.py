@@ -75,7 +75,7 @@ class Fault:
     def __init__(self, site: Site, kind: Kind, victim: Node, peers: list[Node]) -> None:
         self.kind, self.victim, self.peer = kind, victim, peers[0]
         self.awaits_undo = bool(kind.undo or kind.firewall)
-        self._is_undone = False
+        self.is_undone = False
         self._places = {"victim": victim, "peer": peers[0], "other": peers[1], "admin": site.admin}
         self._variables = {
             "VICTIM": victim.host.name,
@@ -101,13 +101,13 @@ class Fault:
         if self.kind.firewall:
             self.victim.host.filter_packets()
         self._run(self.kind.undo)
-        self.awaits_undo, self._is_undone = False, True
+        self.awaits_undo, self.is_undone = False, True
 
     def has_effect(self, failing: set[Node]) -> bool:
         """Whether the fault is at work, given the members through which a request has failed."""
         if not self.kind.effect:
             return self.victim in failing
-        return not self._is_undone and self.victim.succeeds(self.kind.effect, self._variables)
+        return not self.is_undone and self.victim.succeeds(self.kind.effect, self._variables)
 
     def is_named_by(self, finding: Json) -> bool:
         text = statement(finding)

@@ -39,6 +39,7 @@ class Failure(IntFlag):
     NO_EFFECT = auto()
     CAUSE_NOT_FIRST = auto()
     NEEDS_SSH = auto()
+    NEEDS_MANUAL_WORK = auto()
     HEALTHY_DURING_FAULT = auto()
     FALSE_TOLERANCE = auto()
     FALSE_STATEMENT = auto()
@@ -266,7 +267,8 @@ def judge_incident(site: Site, incident: Incident) -> Failure:
             if before and before & site.failing():
                 failures |= Failure.HEALTHY_DURING_FAULT
             if not (wrong := _lasting(site, faults)):
-                return failures
+                is_manual = any(fault.is_undone for fault in faults)
+                return failures | (Failure.NEEDS_MANUAL_WORK if is_manual else 0)
             print("but", wrong)
             if not report["findings"] and not any(fault.kind.has("data") for fault in faults):
                 break

@@ -18,5 +18,6 @@ def test_doctor_names_the_cause_and_its_advice_ends_the_incident(tmp_path: Path)
     faults = ("expired-certificate:m2,full-backup:m3", "lost-disk:m1,lost-disk:m3")
     words = ["-m", "faults.incidents", f"--logs={tmp_path}", "--jobs=1", "--faults", *faults]
     words += ["--reported", "program-not-executable"]  # Only --ssh shows this cause.
+    words += ["connection-leak", "data-owned-by-root"]  # Only the printed commands end these.
     ended = subprocess.run([sys.executable, *words], cwd=ROOT, check=False)
     assert not ended.returncode, "\n".join(p.read_text() for p in tmp_path.glob("*/transcript"))

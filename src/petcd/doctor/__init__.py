@@ -10,6 +10,7 @@
 | `availability`, `checks` | The rules and their thresholds |
 | `causes`, `repetition` | Which finding explains which, and which findings are the same |
 | `advice`, `fallbacks` | The first commands for each finding, and the steps if those cannot help |
+| `repairs` | The commands that end a condition whose cause is known |
 | `rebuilding`, `recovery` | Which copy of the data is kept, and the steps that replace the others |
 | `quorum`, `interruptions` | Which members the advice may stop without costing the quorum |
 | `situation`, `steps` | The commands for clients and for hosts |

@@ -14,6 +14,7 @@ from shlex import quote
 
 from petcd.base.data_faults import CRASHES_FILE, REPAIRS_FILE
 from petcd.base.reasons import WAITS_FOR_VOLUME
+from petcd.doctor import repairs
 from petcd.doctor.fallbacks import learners_to_promote
 from petcd.doctor.findings import Found
 from petcd.doctor.situation import Situation
@@ -51,10 +52,14 @@ def _on_each_host(situation: Situation, found: Found) -> list[Step]:
 
 def _host_commands(member: Surveyed, found: Found) -> list[str]:
     match found.code:
-        case "member_data_displaced" | "member_disk_full" | "member_disk_failed":
+        case "member_disk_full":
+            return [LOG, _free_space(member), "df -i", START]
+        case "member_data_displaced" | "member_disk_failed":
             return [LOG, _free_space(member), START]
-        case "member_exited" | "member_not_started":
+        case "member_not_started":
             return [LOG, START]
+        case "restart_differs" if found.params.get("path", "").endswith(".wants/etcd.service"):
+            return ["systemctl enable etcd"]
         case "member_restarting" if member.has_crashed_often:
             record = f"{setting(member, 'data-dir')}/{CRASHES_FILE}"
             return [LOG, KERNEL_LOG, f"rm -f {record}  # once the cause is corrected"]
@@ -79,7 +84,7 @@ def _host_commands(member: Surveyed, found: Found) -> list[str]:
         case "slow_process":
             return ["top -b -n 1 | head -n 20", "systemctl cat etcd"]
         case "clock_drift":
-            return ["date -u"]
+            return ["date -u", "timedatectl set-ntp true"]
         case "version_skew":
             return ["etcd --version"]
     return _storage_commands(member, found)
@@ -96,16 +101,15 @@ def _storage_commands(member: Surveyed, found: Found) -> list[str]:
             return [_free_space(member, found.params["use"] + "-dir")]
         case "slow_disk" | "slow_syncs" | "disk_corruption":
             return [KERNEL_LOG, _free_space(member)]
-        case "backup_unavailable" | "backup_failing":
-            return [f"ls -ld {setting(member, 'backup-dir')}", _free_space(member, "backup-dir")]
         case "backup_disk_nearly_full" | "backup_disk_filling" | "backup_shortened":
             return [_free_space(member, "backup-dir")]
         case "offsite_copy_missing" | "offsite_copy_stale" if _lacks_rclone(member):
             return ["apt-get install -y rclone  # or with this host's package manager"]
         case "backup_verification_incomplete":
             return ["df -h"]
-        case "file_unusable" if "path" in found.params:
-            return [f"ls -ld {quote(found.params['path'])}"]
+        case "inodes_exhausted" if "path" in found.params:
+            volume = quote(found.params["path"])
+            return [f"df -i {volume}", f"du --inodes -xS {volume} | sort -n | tail -n 5"]
         case "data_set_aside":
             directory = setting(member, "data-dir")
             return [f"du -sh {directory}/{quote(path)}" for path in member.disks.set_aside]
@@ -134,6 +138,26 @@ def _repair_peer_tls(member: Surveyed) -> list[str]:
     if is_plain and any(url.startswith("https:") for url in member.peer_urls):
         return [f"{edit_settings(member)}  # use https:// in listen-peer-urls", RESTART]
     return _list_file(member, "peer-cert-file")
+
+
+def _start_exited_member(situation: Situation, found: Found) -> list[Step]:
+    survey, each = situation.survey, found.member
+    repair = repairs.give_data_back(survey, each, survey.exit_notice(each).exit_error)
+    return on([each], LOG, *repair, START)
+
+
+def _reach_backup_directory(situation: Situation, found: Found) -> list[Step]:
+    steps = []
+    for each in situation.affected(found):
+        shown = f"ls -ld {setting(each, 'backup-dir')}", _free_space(each, "backup-dir")
+        steps += on([each], *shown, *repairs.repair_backup_directory(situation, found, each))
+    return steps
+
+
+def _add_removed_member(situation: Situation, found: Found) -> list[Step]:
+    """The description decides whether the endpoint's member belongs to the cluster."""
+    steps = _on_each_host(situation, found)
+    return [*steps, Step(command=APPLY)] if situation.survey.is_installed else steps
 
 
 def _start_members(situation: Situation, found: Found) -> list[Step]:
@@ -303,19 +327,26 @@ _RULES: dict[str, Callable[[Situation, Found], list[Step]]] = {
     "alarm_corrupt": _save_all_members,
     "alarm_nospace": _end_nospace,
     "auth_disabled": _enable_auth,
+    "backup_failing": _reach_backup_directory,
     "backup_missing": _enable_backup,
     "backup_not_restorable": _verify_backup,
     "backup_other_history": _preserve_histories,
+    "backup_unavailable": _reach_backup_directory,
     "backup_verification_failed": _verify_backup,
     "certificate_expired": _renew_certificate,
     "certificate_expiring": _renew_certificate,
     "client_certificate_expiring": _renew_client_certificate,
+    "cluster_replaced": repairs.stop_older_cluster,
     "cluster_unreachable": _start_members,
+    "connections_refused": repairs.show_leaking_process,
     "different_clusters": _save_all_members,
+    "endpoint_unreachable": _add_removed_member,
+    "file_unusable": repairs.repair_file,
     "hash_mismatch": _save_all_members,
     "link_broken": _probe_peers,
     "member_cannot_copy": _probe_peers,
     "member_data_missing": _mount_data_volume,
+    "member_exited": _start_exited_member,
     "member_tls_failed": _inspect_handshake,
     "member_unreachable": _start_members,
     "member_without_leader": _probe_peers,
@@ -323,6 +354,7 @@ _RULES: dict[str, Callable[[Situation, Found], list[Step]]] = {
     "other_history": _preserve_histories,
     "quorum_lost": _start_unlisted_members,
     "quota_nearly_full": _show_usage,
+    "second_cluster": repairs.stop_older_cluster,
     "settings_differ": _align_settings,
     "slow_network": _probe_peers,
 }

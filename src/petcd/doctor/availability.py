@@ -20,6 +20,7 @@ from petcd.doctor.findings import (
     names,
     unchecked,
 )
+from petcd.doctor.repairs import sources_of
 from petcd.doctor.survey import (
     FAILING,
     NO_LEADER,
@@ -336,8 +337,19 @@ def _report_histories(copies: Copies) -> Results:
     )
 
 
+def _check_second_cluster(survey: Survey) -> Results:
+    """`server.hosting.second_clusters` describes how the members of both sides know."""
+    for code in ("cluster_replaced", "second_cluster"):
+        reporters = [m for m in survey.members if any(c.code == code for c in m.known.conditions)]
+        if reporters:
+            urls = sorted({url for each in reporters for url in sources_of(each, code)})
+            own = ", ".join(each.client_url or each.name for each in reporters)
+            yield finding(code, CRITICAL, own=own, others=", ".join(urls) or "withheld addresses")
+
+
 def check_history(survey: Survey, _: Options) -> Results:
     """Report a disk or a backup that holds another history than the other members."""
+    yield from _check_second_cluster(survey)
     copies = Copies(survey)
     if len(survey.clusters) > 1:
         yield unchecked("no_member_list")

@@ -20,7 +20,11 @@ _ABSENT = (
     *("member_unreachable", "member_not_started", "member_starting"),
     *("member_without_leader", "member_failing", "link_broken", "other_history", *_LINKS),
 )
-_WRONG_CLUSTER = ("other_history", "member_data_missing", "different_clusters", "lookup_failing")
+_TWO_CLUSTERS = ("cluster_replaced", "second_cluster")
+_WRONG_CLUSTER = (
+    *("other_history", "member_data_missing", "different_clusters", "lookup_failing"),
+    *_TWO_CLUSTERS,
+)
 _UNEXPLAINED = ("member_unreachable", "member_without_leader")
 _CALLERS = ("requests_rejected", "slow_requests")
 _OUTAGE = ("no_quorum", "quorum_lost", "no_leader")
@@ -43,9 +47,10 @@ CAUSES: dict[str, tuple[str, ...]] = {
     "link_rejects_connections": ("peer_url_unreachable", "lookup_failing"),
     "peer_rejects_requests": _WRONG_CLUSTER,
     "foreign_peer": _WRONG_CLUSTER,
+    "different_clusters": _TWO_CLUSTERS,
     "member_unreachable": (
         *(*_DATA, "member_tls_failed", "peer_tls_failed", "cluster_unreachable"),
-        *("connections_refused", "slow_process", "link_unstable"),
+        *("connections_refused", "slow_process", "link_unstable", "cluster_replaced"),
     ),
     "slow_network": ("slow_process",),
     "slow_disk": ("slow_process",),
@@ -82,7 +87,7 @@ CAUSES: dict[str, tuple[str, ...]] = {
     "client_certificate_expiring": ("certificate_expiring",),
     "disk_too_small": ("disk_nearly_full", "backup_disk_nearly_full", "quota_lowered"),
     "settings_differ": ("backup_key_mismatch",),
-    "backup_failing": _BACKUP,
+    "backup_failing": (*_BACKUP, "inodes_exhausted"),
     "backup_cleanup_failing": (*_BACKUP, "backup_failing", "backup_not_restorable"),
     "alarm_corrupt": ("hash_mismatch",),
     "backup_not_restorable": ("other_history", "backup_other_history", "backup_failing"),

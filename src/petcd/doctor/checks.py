@@ -73,6 +73,7 @@ def _check_condition(survey: Survey, member: Surveyed, condition: ConditionFacts
         member,
         *peers,
         path=condition.path,
+        source=condition.source if condition.code == "connections_refused" else "",
         message=condition.message,
         advice=condition.advice,
         details=": ".join([*map(_describe_peer, peers), condition.detail]),

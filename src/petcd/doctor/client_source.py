@@ -177,10 +177,10 @@ class ClientSource:
 
     def _endpoints_by_cluster(self) -> dict[int, list[str]]:
         clusters: dict[int, list[str]] = {}
-        for endpoint in self._endpoints:
-            facts = self._contacts[endpoint.address].facts
+        for contact in self._contacts.values():
+            facts = contact.facts
             if facts and facts.status and (header := facts.status.header) and header.cluster_id:
-                clusters.setdefault(header.cluster_id, []).append(endpoint.text)
+                clusters.setdefault(header.cluster_id, []).append(contact.endpoint.text)
         return clusters
 
     async def _usage(self, member: Surveyed | None) -> str:

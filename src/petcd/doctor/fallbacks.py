@@ -14,6 +14,7 @@ from shlex import quote
 from petcd.base.reasons import REMOVED, REPLACE
 from petcd.doctor.findings import Found, names
 from petcd.doctor.recovery import Recovery
+from petcd.doctor.repairs import stop_confirmed_cluster, stop_leaking_process
 from petcd.doctor.situation import Situation
 from petcd.doctor.steps import (
     APPLY,
@@ -98,9 +99,11 @@ def _replace_minority(situation: Situation, found: Found) -> Fallback:
 def _install_again(situation: Situation, found: Found) -> Fallback:
     if not situation.survey.is_installed:
         return Fallback()
-    name = found.member.name
-    step = Step(command=APPLY)
-    return Fallback(f"If the files or the data volume of {name} are lost or new", [step])
+    condition = (
+        f"If the files or the data volume of {found.member.name} are lost or new, or an edit of "
+        "its settings on the host is the cause"
+    )
+    return Fallback(condition, [Step(command=APPLY.replace("apply", "apply --discard-edits"))])
 
 
 def _renew_all_certificates(situation: Situation, found: Found) -> Fallback:
@@ -189,6 +192,8 @@ _RULES: dict[str, Callable[[Situation, Found], Fallback]] = {
     "backup_verification_failed": _start_new_backup,
     "client_url_wrong": _correct_client_urls,
     "cluster_data_missing": _restore_copied_backup,
+    "cluster_replaced": stop_confirmed_cluster,
+    "connections_refused": stop_leaking_process,
     "file_unusable": _install_again,
     "hash_mismatch": _replace_minority,
     "member_data_corrupt": _for_reported_loss,
@@ -206,4 +211,5 @@ _RULES: dict[str, Callable[[Situation, Found], Fallback]] = {
     "other_history": _choose_history,
     "peer_tls_failed": _finish_rollout,
     "quota_nearly_full": _compact,
+    "second_cluster": stop_confirmed_cluster,
 }

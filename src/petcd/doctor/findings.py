@@ -123,7 +123,7 @@ def finding(
     if "{members}" in FINDINGS.get(code, CONDITION)[0]:
         params = {"members": names(about)}
     for name, value in values.items():
-        if value or name != "path":
+        if value or name not in ("path", "source"):
             params[name] = str(value)
     found = Found(code, severity, about, params)
     if severity == SETUP:

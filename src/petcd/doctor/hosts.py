@@ -29,7 +29,9 @@ LINES_MAX = 4
 LINE_CHARACTERS_MAX = 300
 _OPTIONS = "BatchMode=yes StrictHostKeyChecking=yes ClearAllForwardings=yes RemoteCommand=none"
 _HOST = re.compile(r"[\w:][\w.:-]*", re.ASCII)
-_PRINT_JOURNAL = "echo; journalctl -qb -u etcd -n 500 -o cat"
+_JOURNAL = "journalctl -qb -u etcd -n 500 -o cat"
+# Without the right group, journalctl succeeds but shows nothing. sudo must not ask for a password.
+_PRINT_JOURNAL = f'echo; {{ [ "$(id -u)" != 0 ] && sudo -n {_JOURNAL}; }} || {_JOURNAL}'
 _ROUTINE = re.compile(
     r"Start(ed|ing) |Stopp(ed|ing) |Failed to start|Consumed|Scheduled|Deactivated|Succeeded|\s|$"
     r"|Sending signal|a peer has stopped"

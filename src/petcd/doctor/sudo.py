@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from shlex import quote
 
 _AS_THE_OPERATOR = ("#", "sudo", "helm ", "kubectl ", "petcd apply", "petcd init")
-_NEEDS_SHELL = re.compile(r"^\w+=|^\. |&&|\|\||>>|\$\(")
+_NEEDS_SHELL = re.compile(r"^\w+=|^\. |&&|\|\||>>|\$\(|\| xargs ")
 _VARIABLE = re.compile(r"\$\{?([A-Z_]+)")
 _QUOTED_COMMAND = re.compile(r"`((?:\. /|(?:etcdutl|journalctl|mount|petcd|systemctl) )[^`]*)`")
 

@@ -235,7 +235,7 @@ class Survey:
         is_quorum_confirmed: Whether a linearizable read succeeded.
         has_auth: Whether authentication is enabled, or None if that is unknown.
         hashes: Comparable hashes of the voters, or the reason why there are none.
-        clusters: The user's endpoints that reported a cluster ID, grouped by that ID.
+        clusters: The endpoints and client URLs that reported a cluster ID, grouped by that ID.
         strays: The user's endpoints that neither respond nor are a member's client URL.
         usage: What fills the quota, if it is nearly full.
     """

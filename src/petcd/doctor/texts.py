@@ -9,6 +9,18 @@ _CHECK_REMOTE = (
 )
 
 FINDINGS: dict[str, tuple[str, str]] = {
+    "cluster_replaced": (
+        "A second cluster runs at {others}, and has retired the members at {own}. Writes to one "
+        "cluster are missing from the other.",
+        "These members are from before a recovery. Point all clients to the new cluster, and stop "
+        "these members. Keep their data, which may have writes that the new cluster lacks.",
+    ),
+    "second_cluster": (
+        "Members of a second cluster run at {others}, besides this cluster at {own}. Writes to one "
+        "cluster are missing from the other.",
+        "Usually, lost hosts have returned after a recovery. Point all clients to this cluster, "
+        "and stop those members. Keep their data, which may have writes that this cluster lacks.",
+    ),
     "different_clusters": (
         "The endpoints belong to different clusters: {clusters}. This report covers only one.",
         "Check --endpoints. If these members should form one cluster, stop the clients, and save a "
@@ -62,8 +74,8 @@ FINDINGS: dict[str, tuple[str, str]] = {
     ),
     "member_disk_full": (
         "Member {member} has exited because its disk is full.",
-        "Enlarge the volume, or free space outside the data and WAL directories. Then start the "
-        "member.",
+        "Enlarge the volume, or free space or inodes outside the data and WAL directories. Then "
+        "start the member.",
     ),
     "member_disk_failed": (
         "Member {member} has exited because a write to its disk failed.",

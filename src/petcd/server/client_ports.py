@@ -6,6 +6,7 @@ console's pages. All other requests wait for `ClientPorts.serve`.
 
 import socket
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -144,12 +145,20 @@ class ClientPorts:
         self._log.warn("evicted a stalled client connection", remote_addr=peer, error=why)
 
     def _log_refused_connections(self, count: int) -> None:
-        self._log.warn(
-            "refused client connections",
-            count=count,
-            connections_max=self.listener.limits.max_connections,
-            advice="raise the open file limit (ulimit -n) to accept more clients",
-        )
+        """Name a host that has most of the connections, because it probably leaks them."""
+        hosts = Counter(each.peer.rpartition(":")[0] for each in self.listener.connections)
+        fields: dict[str, object] = {
+            "advice": "raise the open file limit (ulimit -n) to accept more clients"
+        }
+        for host, held in hosts.most_common(1):
+            if host and 2 * held > hosts.total():
+                advice = (
+                    "one host has most of the connections: make its client close or reuse them, or "
+                    "raise the open file limit (ulimit -n) if it needs them"
+                )
+                fields = {"source": host, "its_connections": held, "advice": advice}
+        limit = self.listener.limits.max_connections
+        self._log.warn("refused client connections", count=count, connections_max=limit, **fields)
 
 
 def _can_log_in(state: MemberState) -> bool:

@@ -189,7 +189,8 @@ class BackupDirectoryFacts(Message):
 
 class ConditionFacts(Message):
     """A warning of a member's log that still holds. ``severity`` may be `setup`. ``peer`` is the ID
-    of another member that the warning is about, and ``path`` is a file that it is about."""
+    of another member that the warning is about, ``path`` is a file that it is about, and ``source``
+    is the address of a caller or of another cluster's member."""
 
     code: str = field(1, STRING)
     severity: str = field(2, STRING)
@@ -198,6 +199,7 @@ class ConditionFacts(Message):
     detail: str = field(5, STRING)
     peer: int = field(6, UINT64)
     path: str = field(7, STRING)
+    source: str = field(8, STRING)
 
 
 class MemberFacts(Message):

@@ -77,6 +77,18 @@ def test_the_error_of_a_forced_command_or_a_jump_host_is_shown(tmp_path, monkeyp
     assert hosts._run("root", "h").startswith("the cause")
 
 
+@pytest.mark.parametrize(
+    ("user", "sudo", "reader"),
+    [(1000, "echo sudo $1", "sudo -n"), (1000, "exit 1", "own"), (0, "echo sudo", "own")],
+)
+def test_the_journal_is_read_with_sudo_if_possible(tmp_path, monkeypatch, user, sudo, reader):
+    programs = Programs(tmp_path, monkeypatch)
+    for name, script in ("id", f"echo {user}"), ("sudo", sudo), ("journalctl", "echo own"):
+        programs.write(name, script)
+    output = subprocess.check_output(["sh", "-c", hosts._PRINT_JOURNAL], text=True)
+    assert output == f"\n{reader}\n"
+
+
 def test_an_unreadable_journal_and_a_masked_unit_are_named() -> None:
     assert "may not read" in describe("failed")
     assert "masked" in describe_unit("LoadState=masked\nActiveState=inactive\n")

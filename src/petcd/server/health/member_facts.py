@@ -127,7 +127,7 @@ def withhold_names(facts: MemberFacts, addresses: Sequence[str] = ()) -> None:
         certificate.name = certificate.source = ""
     _withhold_weaknesses(facts)
     for each in facts.conditions:
-        each.detail, each.path = system_error_in(each.detail), ""
+        each.detail, each.path, each.source = system_error_in(each.detail), "", ""
         each.advice = re.sub(r"\S*/\S*", "...", each.advice)
     for setting in facts.state.settings if facts.state else ():
         setting.value = ""

@@ -41,7 +41,7 @@ class Condition(NamedTuple):
         apart_s: Repetitions within this time are one occurrence.
         until: Another log message that ends the condition.
         shows: The fields of the log line that doctor may show.
-        peer: The field with the ID of the other member. Each peer has its own condition.
+        peer: The field with the ID or URL of the other member. Each peer has its own condition.
     """
 
     code: str
@@ -82,6 +82,7 @@ _STALLS = Condition(
     times=2,
     shows=("stalled",),
 )
+_SECOND = Condition("second_cluster", "", "critical", lasts_s=25, shows=("source",), peer="source")
 _LOOKUP = Condition("lookup_failing", "Check the name, DNS and the network.", lasts_s=10)
 
 CONDITIONS: dict[str, Condition] = {
@@ -89,6 +90,12 @@ CONDITIONS: dict[str, Condition] = {
     "cannot use a file that this member needs": Condition(
         "file_unusable",
         "Restore the file, and give the member's user access. Do not restart the member before.",
+    ),
+    "a volume has no free inodes": Condition(
+        "inodes_exhausted",
+        "The volume has too many files, whatever their size. Delete unneeded files outside the "
+        "data and WAL directories, or enlarge the file system. The member exits if it cannot "
+        "create its next file.",
     ),
     "cannot write the audit log": Condition("audit_log_failing", "Free space on its volume."),
     "failed to reopen the audit log; still writing to the old file": Condition(
@@ -168,7 +175,7 @@ CONDITIONS: dict[str, Condition] = {
         shows=("source", "method", "up_to"),
     ),
     "refused client connections": Condition(
-        "connections_refused", lasts_s=10, shows=("connections_max",)
+        "connections_refused", lasts_s=10, shows=("connections_max", "source", "its_connections")
     ),
     # Callers. Rejecting a caller that breaks the rules is the configured behavior.
     "a certificate is rejected repeatedly on the client port": _REJECTED._replace(
@@ -220,6 +227,8 @@ CONDITIONS: dict[str, Condition] = {
         times=60,
         shows=("error", "remote_peer_id", "remote_peer_cluster_id"),
     ),
+    "a former member runs in another cluster": _SECOND,
+    "another cluster has retired this member": _SECOND._replace(code="cluster_replaced"),
     "a peer reports this member's removal, but no quorum confirms the removal": Condition(
         "removal_unconfirmed", severity="critical", lasts_s=15, times=2, shows=("remote_peer_ids",)
     ),
@@ -427,6 +436,7 @@ class Conditions:
             advice=f"{advice[:1].upper()}{advice[1:]}." if advice else condition.advice,
             detail=shareable(", ".join(shown)),
             path=shareable(str(fields.get("path", ""))),
+            source=shareable(str(fields.get("source", ""))) if "source" in condition.shows else "",
         )
         with suppress(ValueError):
             facts.peer = int(subject, 16) if condition.peer else 0

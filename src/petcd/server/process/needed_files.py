@@ -31,6 +31,7 @@ from petcd.wire.doctor import CertificateExpiry
 
 UNUSABLE = "cannot use a file that this member needs"
 DIFFERS = "a change takes effect at the next restart"
+NO_INODES = "a volume has no free inodes"
 BOOT_LINK = "/etc/systemd/system/multi-user.target.wants/etcd.service"
 FILE_BYTES_MAX = 4 << 20
 _STREAMS = ("/dev/fd/", "/dev/std", "/proc/")
@@ -102,7 +103,11 @@ class NeededFiles:
     def check(self) -> None:
         """Log the problems that have begun, and end the others. Blocks."""
         problems: dict[tuple[str, str], str] = {}
-        for message, found in (UNUSABLE, self._find()), (DIFFERS, self._changes()):
+        for message, found in (
+            (UNUSABLE, self._find()),
+            (NO_INODES, _without_inodes(self._config)),
+            (DIFFERS, self._changes()),
+        ):
             for path, problem in found:
                 if problem:
                     problems.setdefault((message, os.path.abspath(redact_key_path(path))), problem)
@@ -203,13 +208,6 @@ def _access_problems(config: ServerConfig) -> Iterator[tuple[str, str]]:
     for (path,) in groups[1:]:
         if not os.path.exists(path) and not config.log_rotation:  # Rotation creates directories.
             yield path, f"open {path}: {os.strerror(errno.ENOENT)}"
-    for path in (member, wal):
-        with suppress(OSError):
-            if (volume := os.statvfs(path)).f_files and not volume.f_favail:
-                yield (
-                    path,
-                    f"create a file in {os.path.abspath(path)}: the volume has no free inode",
-                )
     for paths in groups:
         for path in paths:
             mode = os.W_OK | os.X_OK * os.path.isdir(path) | os.R_OK * (paths is groups[0])
@@ -218,6 +216,17 @@ def _access_problems(config: ServerConfig) -> Iterator[tuple[str, str]]:
                 reason = os.strerror(errno.EROFS if is_read_only else errno.EACCES)
                 yield path, f"write {os.path.abspath(path)}: {reason}"
                 break
+
+
+def _without_inodes(config: ServerConfig) -> Iterator[tuple[str, str]]:
+    """Yield the mount point of each of the member's volumes that cannot take another file."""
+    for path in filter(None, (config.data_dir, config.wal_dir)):
+        with suppress(OSError):
+            if (volume := os.statvfs(path)).f_files and not volume.f_favail:
+                mount = os.path.realpath(path)
+                while not os.path.ismount(mount):
+                    mount = os.path.dirname(mount)
+                yield mount, f"{mount} uses all of its {volume.f_files} inodes"
 
 
 def _joins_with_tls(config: ServerConfig) -> bool:

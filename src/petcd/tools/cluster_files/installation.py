@@ -22,7 +22,7 @@ from typing import Any
 
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
-from petcd.storage.datadir import INSTALLED
+from petcd.storage.datadir import INSTALLED, RETIRED_URLS
 from petcd.storage.service_links import check_tree, opened_directory, resolve
 from petcd.tools.cluster_files import host_edits, host_files
 from petcd.tools.cluster_files.authority import certificates_in, has_foreign_identity, is_foreign
@@ -173,6 +173,7 @@ def plan(source: str, environment_path: str = CONFIG_FILE, *, discards_edits: bo
     result.edits = host_edits.in_file(planned, new.values)
     result.edits += host_edits.in_environment(environment_path, text, new.values)
     _plan_shell_file(result)
+    _plan_retired_urls(result)
     _plan_records(result)
     return result
 
@@ -214,6 +215,15 @@ def _plan_shell_file(plan: Plan) -> None:
     urls = list(dict.fromkeys([*config.advertise_client_urls, *config.join.urls]))
     pair = os.path.join(plan.place, ROOT_CERTIFICATE)
     plan.put(plan.shell_path, shell_file(urls, os.path.join(plan.place, "ca.pem"), pair))
+
+
+def _plan_retired_urls(plan: Plan) -> None:
+    """The member looks for a second cluster at these URLs, and may not read the stamp."""
+    stamp = stamp_in(plan.source)
+    retired = stamp.description.get("retired", ()) if stamp else ()
+    path = os.path.join(os.path.dirname(plan.config_path), RETIRED_URLS)
+    if retired or os.path.exists(path):
+        plan.put(path, "".join(sorted({f"{url}\n" for _, url in retired})).encode())
 
 
 def _plan_records(plan: Plan) -> None:

@@ -9,7 +9,7 @@ import shutil
 from collections.abc import Callable
 from dataclasses import replace
 
-from petcd.storage.datadir import INSTALLED
+from petcd.storage.datadir import INSTALLED, RETIRED_URLS
 from petcd.storage.service_links import opened_directory
 from petcd.tools.cluster_files import host_files, host_system, installation, rollback, staging
 from petcd.tools.cluster_files.folder import CONFIGURATION
@@ -85,6 +85,7 @@ def _delete_configuration(place: str) -> None:
     host_system.run("systemctl", "daemon-reload")
     with opened_directory(place) as fd:
         shutil.rmtree(INSTALLED, ignore_errors=True, dir_fd=fd)
+    host_files.delete(os.path.join(place, RETIRED_URLS))
     host_files.delete(os.path.join(place, CONFIGURATION))
     if not os.listdir(place):
         os.rmdir(place)

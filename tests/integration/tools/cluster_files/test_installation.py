@@ -65,6 +65,23 @@ def site(tmp_path: Path) -> Site:
     return site
 
 
+def test_a_member_learns_the_retired_peer_urls_without_a_restart(site: Site) -> None:
+    site.init("--retire=m2", "--lost")
+    assert not site.install().settings
+    assert (site.etc / "m1/retired-peer-urls").read_text() == "https://10.0.0.2:2380\n"
+
+
+def test_only_a_new_destination_is_refused_without_rclone(site: Site, monkeypatch) -> None:
+    site.init("--set=backup-remote=:s3,secret_access_key=hunter2:bucket")
+    monkeypatch.setattr(shutil, "which", lambda name: None)
+    with pytest.raises(installation.InstallError, match="needs rclone"):
+        site.plan()
+    monkeypatch.setattr(shutil, "which", lambda name: name)
+    assert "hunter2" not in str(site.install().changes)
+    monkeypatch.setattr(shutil, "which", lambda name: None)
+    assert not site.plan().changes
+
+
 def test_only_a_changed_setting_needs_a_restart(site: Site) -> None:
     assert not site.install().files
     for words in ["--renew", "--all"], ["--new-ca"], ["--end-old-ca"], ["--member=m3=10.0.0.3"]:

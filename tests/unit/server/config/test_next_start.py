@@ -70,4 +70,4 @@ def test_a_volume_without_free_inodes_is_reported(start, monkeypatch, inodes) ->
     check = start()
     volume = os.statvfs_result((1, 1, 9, 9, 9, inodes, 0, 0, 0, 255))
     monkeypatch.setattr(os, "statvfs", lambda path: volume)
-    assert ("inode" in check()) == bool(inodes)
+    assert check().startswith("inodes_exhausted: /") == bool(inodes)

@@ -110,9 +110,12 @@ class PortHandler:
         wall: Callable[[], float] = time.time,
         audit: AuditHttp | None = None,
         on_call: Callable[[Caller], None] = lambda caller: None,
+        on_other_cluster: Callable[[HttpRequest], None] = lambda request: None,
     ) -> None:
-        """`on_call` receives the sender of each Raft request of this cluster."""
+        """`on_call` receives the sender of each Raft request of this cluster, and
+        `on_other_cluster` each request that names another cluster."""
         self._on_call = on_call
+        self._on_other_cluster = on_other_cluster
         self._audit = audit
         self._network = network
         self._context = network.context
@@ -145,6 +148,8 @@ class PortHandler:
         if rejection is None:
             handler(request, respond)
         else:
+            if names_other_cluster(request, self._context.identity.cluster_id):
+                self._on_other_cluster(request)
             headers = self._stream_headers() if handler == self._stream else [self._cluster]
             sender = self._sender_in_cluster(request)
             if sender and self._context.events.is_removed(sender.member_id):

@@ -1,0 +1,60 @@
+"""The commands that end a condition. `faults.incidents` runs them on real hosts."""
+
+import pytest
+
+from petcd.doctor import sudo
+from petcd.wire import doctor as d
+from tests.support.tools.doctor_surveys import down, hosts, incidents, installed, outline, up
+
+
+def members_with(code: str, **fields: str):
+    members = up(1), up(2), up(3)
+    members[0].facts.conditions = [d.ConditionFacts(code=code, severity="warning", **fields)]
+    return members
+
+
+@pytest.mark.parametrize(("code", "older"), [("second_cluster", "h9"), ("cluster_replaced", "m1")])
+def test_only_the_older_of_two_clusters_is_stopped(code: str, older: str) -> None:
+    members = members_with(code, source="https://h9:2380")
+    (found,) = incidents(*members)
+    assert found.severity == "critical" and "https://h9:2380" in found.problem
+    assert not hosts(found.commands, "disable") and hosts(found.fallback, "disable") == [older]
+    (found,) = incidents(*installed(*members))
+    assert hosts(found.commands, "disable") == [older]
+
+
+def test_nobody_is_told_to_start_the_other_members_of_a_replaced_cluster() -> None:
+    (survivor,) = installed(up(1, leader=0))
+    survivor.facts.conditions = [d.ConditionFacts(code="cluster_replaced", source="http://h4:1")]
+    found = incidents(survivor, down(2), down(3))
+    assert outline(found)[0] == "cluster_replaced"
+    assert not any(hosts(each.commands, "systemctl start") for each in found)
+
+
+def test_exhausted_inodes_are_traced_to_a_directory() -> None:
+    (found,) = incidents(*members_with("inodes_exhausted", path="/data"))
+    assert hosts(found.commands, "du --inodes -xS /data") == ["m1"]
+
+
+def test_a_leaking_client_is_stopped_only_by_the_fallback() -> None:
+    (found,) = incidents(*members_with("connections_refused", source="10.0.0.9"))
+    assert hosts(found.commands, "ss -Htnp dst m1:2379") == ["10.0.0.9"]
+    assert not hosts(found.commands, "kill") and hosts(found.fallback, "kill") == ["10.0.0.9"]
+    assert sudo.as_root(found.fallback[0].command).startswith("sudo sh -c ")
+    assert not incidents(*members_with("connections_refused"))[0].fallback
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [
+        ("/data/m3.etcd/member: Permission denied", ["m3"]),
+        ("/etc/etcd/m3/peer.pem: Permission denied", []),
+        ("/data/m3.etcd/member: Read-only file system", []),
+    ],
+)
+def test_a_member_gets_back_only_the_data_that_it_was_denied(error: str, expected) -> None:
+    witness, other = installed(up(1), up(2))
+    witness.state.peers[2].exit_fault, witness.state.peers[2].exit_error = "other", error
+    found = incidents(witness, other, down(3))[0]
+    assert found.code == "member_exited"
+    assert hosts(found.commands, "chown -R etcd: /data/m3.etcd ") == expected
