@@ -131,7 +131,8 @@ def main() -> int:
     if given.run:
         return _hold(incidents[0], deb, given.run)
     jobs = max(1, min(given.jobs, len(cases)))
-    with multiprocessing.Manager() as manager, ProcessPoolExecutor(jobs) as pool:
+    context = multiprocessing.get_context("fork")  # A fork server cannot import this `__main__`.
+    with context.Manager() as manager, ProcessPoolExecutor(jobs, context) as pool:
         waiting = manager.Queue()
         for item in cases.items():
             waiting.put(item)

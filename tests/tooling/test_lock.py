@@ -29,9 +29,7 @@ def locked(**environment):
     return {canonicalize_name(pin.name): str(pin.specifier)[2:] for pin in pins}
 
 
-@pytest.mark.parametrize(
-    "system", ["linux x86_64", "linux aarch64", "darwin arm64"]
-)
+@pytest.mark.parametrize("system", ["linux x86_64", "linux aarch64", "darwin arm64"])
 def test_each_requirement_has_a_locked_version_in_its_range(system):
     environment = dict(zip(("sys_platform", "platform_machine"), system.split(), strict=True))
     versions = locked(**environment)

@@ -18,6 +18,7 @@ steps              runs one step
 outcome            says whether the cluster works and the hosts match
 rollout            shows the steps, asks, and runs them
 disaster           `--recover`: makes a new cluster from the most recent copy
+offsite            downloads the off-site copy for `--recover`
 rebuild            `petcd init --rebuild`: restores the directory from the hosts
 ```
 

@@ -19,7 +19,7 @@ from functools import partial
 
 from petcd.storage.backup.names import format_time
 from petcd.tools import ToolError
-from petcd.tools.apply import lineage, old_data, preflight
+from petcd.tools.apply import lineage, offsite, old_data, preflight
 from petcd.tools.apply import recovery_commands as commands
 from petcd.tools.apply.ordering import Action, Program, Step, Target, cleanups
 from petcd.tools.apply.rollout import Options, Rollout, locked_site
@@ -81,7 +81,18 @@ class _Recovery:
         else:
             _check_retired_hosts(site)
             self._rollout.check(checks, survey)
+            if self._download_offsite_copy():
+                checks = preflight.Preflight(site, self._report, self._selection.backup_dir)
+                hosts = self._read_copies()
             self._recover(survey, hosts, checks)
+
+    def _download_offsite_copy(self) -> bool:
+        """Add the off-site copy to the selection, unless the operator has chosen the backups."""
+        if self._selection.backup_dir or self._selection.ignores_backups:
+            return False
+        directory = offsite.download(self._site, self._report)
+        self._selection = replace(self._selection, backup_dir=directory)
+        return bool(directory)
 
     def _has_new_cluster(self, hosts: dict[str, Copies | None]) -> bool:
         """Refuse a cluster that needs no recovery, unless an interrupted recovery created it."""
@@ -172,6 +183,9 @@ class _Recovery:
                 "are a quorum; `petcd apply` starts them without losing a write."
             )
         known |= self._further_backups(known)
+        directory = self._selection.backup_dir
+        if directory and all(copies == Copies() for copies in known.values()):
+            raise RecoveryRejected(f"no member's host has data, or a backup in {directory}.")
         source = choice.choose(known, self._selection.timeline)
         if source.member not in self._members:
             raise RecoveryRejected(

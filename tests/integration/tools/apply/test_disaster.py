@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from petcd.tools import ToolError
-from petcd.tools.apply import recovery_commands, remote, steps
+from petcd.tools.apply import offsite, recovery_commands, remote, steps
 from petcd.tools.apply.ordering import Listed
 from petcd.tools.apply.remote import Files, Status
 from petcd.tools.apply.ssh import Login
@@ -164,6 +164,18 @@ def test_the_copies_and_the_loss_are_shown_before_any_change(disks: Disks) -> No
     assert "no terminal" in disks.hosts.run("apply --recover", 1)
     assert "petcd apply --recover" in disks.hosts.run("apply --yes", 1)
     assert not disks.changes
+
+
+def test_the_off_site_copy_is_compared_unless_a_directory_is_named(disks: Disks, monkeypatch):
+    def copies(login: Login, files: Files | None, backup_dir: str) -> Copies:
+        is_there = (login.host, backup_dir) == ("h1", "/download")
+        return Copies(backups=(replace(backup(30), directory=backup_dir),) * is_there)
+
+    disks.hosts.voters.clear()
+    monkeypatch.setattr(recovery_commands, "copies", copies)
+    monkeypatch.setattr(offsite, "download", lambda site, report: "/download")
+    assert "* the backup /download on m1" in disks.hosts.run("apply --recover --dry-run")
+    assert "a backup in /typo" in disks.hosts.run("apply --recover --dry-run --backup-dir /typo", 1)
 
 
 def test_a_cluster_with_a_running_or_a_stopped_quorum_is_not_recovered(disks: Disks) -> None:
