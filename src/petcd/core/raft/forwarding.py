@@ -3,19 +3,23 @@
     follower --TERM_PROP: batch 7, after 6----------> leader   has 6: appends 7
     follower --TERM_PROP: batch 9, after 8----------> leader   has 7: drops 9
     follower <--TERM_PROP_RESP: the last batch is 7-- leader
-    follower --TERM_PROP: batches 8 and 9 again-----> leader
+    follower --TERM_PROP: up to batch 9, after 7----> leader   has 7: appends 8 and 9
 
 A process numbers its batches from 1 in each term. The leader remembers the last number that it has
-appended for each process, and appends a batch only if its number is higher and its predecessor is
-not missing. A term has one leader in one process, so that number covers every copy of a batch.
+appended for each process, and appends a message only if that number is the message's predecessor.
+A term has one leader in one process, so that number covers every copy of a batch.
 
 Only the leader's report of a gap causes a retransmission, so a slow link or disk causes none. An
-empty probe behind the last batch makes the leader notice a gap at the end. A retransmission can
-omit the batches that nobody waits for, by naming an earlier predecessor. Their late copies are then
-dropped, so no batch is ever appended after a later one.
+empty probe behind the last batch makes the leader notice a gap at the end.
 
-A message has the batch's number in `index`, its predecessor in `log_term`, the process in `context`
-and the count of retransmissions in `commit`. A report echoes the last two.
+A retransmission merges batches into as few messages as possible. While a stream is down, messages
+travel in parallel requests and overtake each other, so only a few get through between two gaps.
+A retransmission also omits the proposals that nobody waits for. Their late copies are then dropped,
+so no batch is ever appended after a later one.
+
+A message has its last batch's number in `index`, its predecessor in `log_term`, the process in
+`context` and the count of retransmissions in `commit`. A report echoes the last two. A follower of
+0.7.0 sets neither a predecessor nor a count, and the leader appends each of its higher numbers.
 """
 
 from collections.abc import Mapping
@@ -57,15 +61,28 @@ class Sender:
         if report.context == self._origin and report.commit == self._attempt:
             self.has_gap, self._appended = True, report.index
 
-    def resend(self, open_batches: Mapping[int, list[bytes]]) -> None:
-        """Close the gap. `open_batches` has the payloads that are still wanted, by batch number."""
+    def resend(
+        self, open_batches: Mapping[int, list[bytes]], *, count_max: int, bytes_max: int
+    ) -> None:
+        """Close the gap. `open_batches` has the payloads that are still wanted, by batch number.
+
+        A message of several batches has at most `count_max` payloads and `bytes_max` bytes.
+        """
         self.has_gap = False
         self._attempt += 1
         predecessor = self._appended
-        for number in sorted({*open_batches, self.last}):
-            if number > predecessor:
-                self._send(number, predecessor, open_batches.get(number, []))
-                predecessor = number
+        merged: list[bytes] = []
+        merged_bytes = 0
+        for number in sorted(each for each in open_batches if each > self._appended):
+            payloads = open_batches[number]
+            size_bytes = sum(map(len, payloads))
+            fits = len(merged) + len(payloads) <= count_max
+            if merged and not (fits and merged_bytes + size_bytes <= bytes_max):
+                self._send(number - 1, predecessor, merged)
+                predecessor, merged, merged_bytes = number - 1, [], 0
+            merged += payloads
+            merged_bytes += size_bytes
+        self._send(self.last, predecessor, merged)
 
     def _send(self, number: int, predecessor: int, payloads: list[bytes]) -> None:
         assert self._state.term == self.term, (self._state.term, self.term)
@@ -86,8 +103,9 @@ class Receiver:
     def admit(self, batch: Message) -> bool:
         """Return whether the leader must append a batch now. Report a gap to its sender."""
         appended = self._appended.get(batch.context, 0)
-        # A predecessor is missing.
-        if batch.log_term > appended:
+        is_partly_appended = batch.commit > 0 and batch.log_term < appended < batch.index
+        # A predecessor is missing, or a late batch has overtaken its retransmission.
+        if batch.log_term > appended or is_partly_appended:
             report = self._state.message(MessageType.TERM_PROP_RESP, batch.from_)
             report.index, report.context, report.commit = appended, batch.context, batch.commit
             self._state.outbox.append(report)

@@ -27,6 +27,7 @@ A lost proposal fails as on etcd in these cases:
 """
 
 from petcd.core.member import Member
+from petcd.server.cycle import proposal_queue
 from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.server.cycle.proposal_queue import READY, Proposal
 from petcd.wire.stamp import STAMP_BYTES
@@ -75,7 +76,8 @@ class LostProposals:
         for proposal in self._pending.by_id.values():
             if proposal.is_bound and not getattr(proposal.caller, "cancelled", False):
                 batches.setdefault(proposal.batch_number, []).append(proposal.data)
-        sender.resend(batches)
+        count_max, bytes_max = proposal_queue.BATCH_PROPOSALS_MAX, proposal_queue.BATCH_BYTES_MAX
+        sender.resend(batches, count_max=count_max, bytes_max=bytes_max)
 
     def snapshot_installed(self) -> None:
         """Give up on the open proposals, whose entries this member may never see."""

@@ -10,6 +10,7 @@ from petcd.core.member.errors import TimedOut, TimedOutByLeaderFailure
 from petcd.core.member.user_requests import ROLE_ADD
 from petcd.core.raft import forwarding
 from petcd.core.raft.types import ConfChange, ConfChangeType, EntryType, MessageType
+from petcd.server.cycle import proposal_queue
 from petcd.server.metrics.member_samples import counters
 from petcd.wire.auth import AuthRoleAddRequest
 from petcd.wire.fast.hot import internal_request, parse_internal
@@ -305,6 +306,48 @@ def test_a_gap_causes_one_retransmission_and_a_slow_commit_causes_none(rig):
     rig.heal()
     rig.succeed(lost, *outcomes)
     assert len(rig.applied_keys()) == 11
+
+
+def test_writes_keep_up_on_a_link_that_swaps_every_few_messages(rig):
+    """Without a stream, each message is a request of its own, and four of them run at a time."""
+    caller, queued, outcomes = connection(), [], []
+    mailbox = rig.cluster[rig.old].engine.replication.mailbox
+    rig.drops = lambda _, message: message.type == TERM_PROP and not queued.append(message)
+    for number in range(220):
+        if number < 200:
+            outcomes.append(rig.cluster.put(rig.writer, b"%d" % number, b"", caller))
+        rig.cluster.run(0.005)
+        if number % 3 == 2:
+            running, queued[:] = queued[:4], queued[4:64]
+            for message in running[:1] + running[:0:-1]:
+                mailbox.received(message)
+    assert sum(map(bool, outcomes)) > 180
+    rig.heal()
+    rig.succeed(*outcomes)
+    assert rig.applied_keys() == [b"%d" % number for number in range(200)]
+
+
+def test_a_late_batch_that_overtakes_its_merged_retransmission_is_appended_once(rig):
+    outcomes = [rig.lose_put(key) for key in (b"1", b"2")]
+    rig.drops = lambda _, message: message.type == TERM_PROP and bool(message.entries)
+    rig.cluster.run_until(lambda: len(rig.batches[-1].entries) == 2)
+    for message in (rig.batches[0], rig.batches[-1]):
+        rig.cluster[rig.old].engine.replication.mailbox.received(message)
+    rig.heal()
+    rig.succeed(*outcomes)
+    assert rig.applied_keys() == [b"1", b"2"]
+
+
+@pytest.mark.parametrize(
+    ("bound", "limit"), [("BATCH_PROPOSALS_MAX", 2), ("BATCH_BYTES_MAX", 2500)]
+)
+def test_a_retransmission_keeps_the_limits_of_a_batch(rig, monkeypatch, bound, limit):
+    monkeypatch.setattr(proposal_queue, bound, limit)
+    keys, sizes = [b"%d" % number * 1000 for number in range(5)], []
+    outcomes = [rig.lose_put(key) for key in keys]
+    rig.drops = lambda _, message: message.type == TERM_PROP and sizes.append(len(message.entries))
+    rig.succeed(*outcomes)
+    assert [size for size in sizes if size] == [2, 2, 1] and rig.applied_keys() == keys
 
 
 @pytest.mark.parametrize("failure", ["freeze", "partition"])
