@@ -133,3 +133,17 @@ def test_a_user_needs_permission_only_for_the_configured_keys(
         finally:
             process.terminate()
         assert process.communicate()[1] == b""
+
+
+def test_the_backend_etcd_reads_v3_unless_only_v2_has_the_keys(
+    start_server: StartServer, tmp_path: Path
+) -> None:
+    site = Site(tmp_path, f"http://127.0.0.1:{start_server('etcd', '--enable-v2').port}")
+    (tmp_path / "confd.toml").write_text('backend = "etcd"\n')
+    site.template('{{getv "/workers" "none"}}')
+    assert (site.render("--onetime")[0], site.dest.read_text()) == (0, "none")
+    put(site.endpoint, 2, "/web/workers", "2")
+    assert "pass --api 2" in site.render("--onetime")[2]
+    assert (site.render("--onetime", "--api=2")[0], site.dest.read_text()) == (0, "2")
+    put(site.endpoint, 3, "/web/workers", "3")
+    assert (site.render("--onetime")[0], site.dest.read_text()) == (0, "3")

@@ -4,6 +4,7 @@ import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 
 from petcd.base.go_text.units import SECOND
 from petcd.cli.ctl.environment import variable_of
@@ -13,6 +14,7 @@ from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, DURATION, STRING, UINT, Flag
 from petcd.cli.keys.connection import open_keys
 from petcd.client.errors import ClientError
+from petcd.tools.config_render.confdir import Confdir
 from petcd.tools.config_render.readers import (
     Outage,
     OutageTooLong,
@@ -39,24 +41,44 @@ def run(session: Session) -> None:
     if flags.integer("api") not in (2, 3):
         raise CommandError(BAD_ARGUMENTS, f"--api must be 2 or 3, not {flags.integer('api')}")
     try:
-        wanted = _load(session)
+        load = _configure(session)
+        confdir = Confdir(flags.string("confdir"))
+        wanted = load()
     except BadResource as error:
         raise CommandError(BAD_ARGUMENTS, str(error)) from None
-    keys = [key for resource in wanted for key in resource.keys]
     outage = Outage(flags.seconds("lost-after"), report)
     renderer = Renderer(session.console, wanted, noop=flags.boolean("noop"))
-    with _exit_codes(), _open_reader(session, keys, outage) as reader:
-        if flags.boolean("onetime") or flags.boolean("noop"):
+    if flags.boolean("onetime") or flags.boolean("noop"):
+        with _exit_codes(), _open_reader(session, wanted, outage) as reader:
             if failed := renderer.update(reader.read(), reader.revisions):
                 raise CommandError(ERROR, f"{failed} of the files could not be updated")
-            return
-        interval_s, debounce_s = flags.seconds("interval"), flags.seconds("debounce")
-        with suppress(KeyboardInterrupt):  # Ctrl-C or SIGTERM is the normal way to stop
-            keep_updated(reader, renderer, outage, interval_s=interval_s, debounce_s=debounce_s)
+        return
+    follow = partial(
+        keep_updated,
+        interval_s=flags.seconds("interval"),
+        debounce_s=flags.seconds("debounce"),
+        is_outdated=confdir.has_changed,
+    )
+    with _exit_codes(), suppress(KeyboardInterrupt):  # Ctrl-C or SIGTERM is the normal way to stop
+        while True:
+            with _open_reader(session, wanted, outage) as reader:
+                follow(reader, renderer, outage)
+            try:
+                wanted = _checked(session, load())
+            except (BadResource, ReadFailed) as error:
+                report(f"Error: {error}; keeping the previous resources")
+            renderer.use(wanted)
 
 
-def _load(session: Session) -> list[Resource]:
-    """Read confd.toml and the template resources in conf.d, and return the resources.
+def _checked(session: Session, wanted: list[Resource]) -> list[Resource]:
+    """Raise ReadFailed if the user may not read the keys, which would end the command."""
+    with suppress(Unreachable), _open_reader(session, wanted, Outage(0, print)) as reader:
+        reader.read()
+    return wanted
+
+
+def _configure(session: Session) -> Callable[[], list[Resource]]:
+    """Read confd.toml, and return a function that reads the resources in conf.d.
 
     Settings in confd.toml apply only to flags that neither the command line nor an `ETCDCTL_*`
     variable has set. Raises BadResource.
@@ -77,11 +99,15 @@ def _load(session: Session) -> list[Resource]:
             flags.set(flags.flags[name], value)
         except ValueError as error:
             raise BadResource(f"{path}: invalid value for --{name}: {error}") from None
-    confdir, prefix = flags.string("confdir"), flags.string("prefix")
-    found = resources(confdir, prefix, warn, prefix_file=path if "prefix" in values else "")
-    if flags.boolean("sync-only"):
-        return [replace(each, check_cmd="", reload_cmd="") for each in found]
-    return found
+
+    def load() -> list[Resource]:
+        confdir, prefix = flags.string("confdir"), flags.string("prefix")
+        found = resources(confdir, prefix, warn, joins="prefix" in values)
+        if flags.boolean("sync-only"):
+            return [replace(each, check_cmd="", reload_cmd="") for each in found]
+        return found
+
+    return load
 
 
 def _config_file(session: Session, warn: Callable[[str], None]) -> str:
@@ -111,11 +137,9 @@ def _exit_codes() -> Iterator[None]:
 
 
 @contextmanager
-def _open_reader(
-    session: Session, keys: Sequence[Sequence[str]], outage: Outage
-) -> Iterator[Reader]:
+def _open_reader(session: Session, wanted: Sequence[Resource], outage: Outage) -> Iterator[Reader]:
     """Connect to the API that `--api` selects. Raises CommandError."""
-    timeout_s = session.timeout_s
+    timeout_s, keys = session.timeout_s, [key for resource in wanted for key in resource.keys]
     if session.flags.integer("api") == 2:
         with open_keys(session) as api:
             yield V2Reader(api, timeout_s, [spellings[0] for spellings in keys])
@@ -129,7 +153,28 @@ def _open_reader(
     except ClientError as error:
         raise CommandError(BAD_CONNECTION, str(error)) from None
     with closing(channel):
-        yield V3Reader(channel, keys, outage, timeout_s=timeout_s, page_timeout_s=page_timeout_s)
+        yield V3Reader(
+            channel,
+            keys,
+            outage,
+            timeout_s=timeout_s,
+            page_timeout_s=page_timeout_s,
+            on_empty=partial(_check_v2_is_empty, session, keys),
+        )
+
+
+def _check_v2_is_empty(session: Session, keys: Sequence[Sequence[str]]) -> None:
+    """Raise ReadFailed if `backend = "etcd"` may still mean the v2 API, as in confd 0.16."""
+    if session.flags.integer("api") != 0:
+        return
+    found = {}
+    with open_keys(session) as api, suppress(ReadFailed, Unreachable):  # Most servers lack v2.
+        found = V2Reader(api, session.timeout_s, [spellings[0] for spellings in keys]).read()
+    if found:
+        raise ReadFailed(
+            'backend = "etcd" selects the v3 API, but only the v2 API has the keys; '
+            "pass --api 2, or --api 3 to render the files without those keys"
+        )
 
 
 RENDER = Command(

@@ -16,10 +16,13 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
+lazy import ifaddr
+
 from petcd.base.go_text.json_strings import replace_surrogates
 from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int
 from petcd.base.go_text.strings import to_lower, to_upper
 from petcd.tools.config_render.dates import go_time
+from petcd.tools.config_render.sorted_keys import SortedKeys
 from petcd.tools.go_template.values import ANY, Fault, Function, Record, kind_of
 
 SEQUENCE_MAX: Final = 1_000_000
@@ -57,8 +60,11 @@ def matcher(pattern: str) -> Callable[[str], bool]:
 class Keys:
     """The keys that are visible to one template, and the functions that read them."""
 
-    def __init__(self, values: Mapping[str, str]) -> None:
+    def __init__(self, values: Mapping[str, str], *, is_jinja: bool = False) -> None:
+        """`is_jinja` selects the syntax of the advice in error messages."""
         self._values = values
+        self._sorted = SortedKeys(values)
+        self._is_jinja = is_jinja
 
     def functions(self) -> dict[str, Function]:
         """Return the key functions by their names in templates."""
@@ -84,8 +90,12 @@ class Keys:
     def _hint(self, key: str) -> str:
         if not self._values:
             return ": no keys match the resource's `keys`"
-        if any(each.startswith(key.rstrip("/") + "/") for each in self._values):
-            return f'; to read the keys under it, use gets "{key.rstrip("/")}/*"'
+        folder = key.rstrip("/") + "/"
+        if self._sorted.starting_with(folder):
+            call = f'gets("{folder}*")' if self._is_jinja else f'gets "{folder}*"'
+            return f"; to read the keys under it, use {call}"
+        if self._is_jinja:
+            return f'; use getv("{key}", "DEFAULT"), or check first with {{% if exists("{key}") %}}'
         return f'; use getv "{key}" "DEFAULT", or check first with {{{{if exists "{key}"}}}}'
 
     def value(self, key: str, *default: str) -> str:
@@ -98,12 +108,13 @@ class Keys:
     def pairs(self, pattern: str) -> list[Record]:
         """Implement `gets`: return the matching key-value pairs, sorted by key."""
         matches = matcher(pattern)
-        return [pair(key, self._values[key]) for key in sorted(self._values) if matches(key)]
+        candidates = self._sorted.starting_with(re.split(r"[*?\[\\]", pattern, maxsplit=1)[0])
+        return [pair(key, self._values[key]) for key in candidates if matches(key)]
 
     def _parts_below(self, folder: str) -> list[list[str]]:
         """Return the path segments, relative to `folder`, of each key under `folder`."""
         above = posixpath.normpath(folder).rstrip("/") + "/"
-        return [key[len(above) :].split("/") for key in self._values if key.startswith(above)]
+        return [key[len(above) :].split("/") for key in self._sorted.starting_with(above)]
 
     def names(self, folder: str) -> list[str]:
         """Implement `ls`: return the sorted names of the direct children of `folder`.
@@ -122,14 +133,19 @@ class Keys:
 # -- values ----------------------------------------------------------------------------------------
 
 
-def _json(kind: type, text: str) -> Any:
-    """Parse a JSON object or array. As in Go, all numbers are floats. Raises Fault."""
+def parse_json(text: str) -> Any:
+    """Parse any JSON value. As in Go, all numbers are floats. Raises Fault."""
     try:
-        found = _without_surrogates(
+        return _without_surrogates(
             json.loads(text, parse_int=float, parse_constant=_reject_constant)
         )
     except (ValueError, RecursionError) as error:
         raise Fault(f"the value is not valid JSON: {error}") from None
+
+
+def _json(kind: type, text: str) -> Any:
+    """Parse a JSON object or array. Raises Fault."""
+    found = parse_json(text)
     if found is None:
         return kind()
     if not isinstance(found, kind):
@@ -257,6 +273,13 @@ def _addresses(host: str) -> list[str]:
     return sorted({str(address[0]) for *_, address in found})
 
 
+def _interface_address(name: str, *, is_ipv6: bool) -> str:
+    """Return the first address of a network interface, or "" if it has none."""
+    found = [ip for adapter in ifaddr.get_adapters() if adapter.name == name for ip in adapter.ips]
+    addresses = (each.ip for each in found if each.is_IPv6 == is_ipv6)
+    return next((ip if isinstance(ip, str) else ip[0] for ip in addresses), "")
+
+
 def _services(service: str, protocol: str, domain: str) -> list[Record]:
     """Look up SRV records and sort them. Return [] if the lookup fails."""
     import dns.exception  # slow to import and seldom needed
@@ -292,12 +315,15 @@ FUNCTIONS: Final[Mapping[str, Function]] = {
     "div": Function(_divided, "int int"),
     "fileExists": Function(lambda path: os.path.exists(path), "string"),
     "getenv": Function(_variable, "string", rest="string"),
+    "hostname": Function(socket.gethostname),
     "join": Function(_join, "list string"),
     "json": Function(lambda text: _json(dict, text), "string"),
     "jsonArray": Function(lambda text: _json(list, text), "string"),
     "lookupIP": Function(_addresses, "string"),
     "lookupIPV4": Function(lambda host: [ip for ip in _addresses(host) if "." in ip], "string"),
     "lookupIPV6": Function(lambda host: [ip for ip in _addresses(host) if ":" in ip], "string"),
+    "lookupIfaceIPV4": Function(lambda name: _interface_address(name, is_ipv6=False), "string"),
+    "lookupIfaceIPV6": Function(lambda name: _interface_address(name, is_ipv6=True), "string"),
     "lookupSRV": Function(_services, "string string string"),
     "map": Function(_map, rest=ANY),
     "mod": Function(lambda one, other: one - other * _divided(one, other), "int int"),

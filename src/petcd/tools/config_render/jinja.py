@@ -21,7 +21,9 @@ class JinjaError(Exception):
 def execute(source: Source, functions: Mapping[str, Function]) -> str:
     """Execute the template and return its output. Raises JinjaError."""
     environment = SandboxedEnvironment(undefined=StrictUndefined, keep_trailing_newline=True)
-    environment.globals.update({name: _plain(name, each) for name, each in functions.items()})
+    # Jinja2's own `dict` takes keyword arguments, and so is kept.
+    added = {name: _plain(name, each) for name, each in functions.items()}
+    environment.globals = added | environment.globals
     try:
         return environment.from_string(source.text).render()
     except TemplateSyntaxError as error:

@@ -51,8 +51,10 @@ RETRY_S: Final = 1.0
 POLL_S: Final = 2.0
 """The interval for polling the keys through the v2 API. Polling replaces watching if the user may
 read the keys but has no permission to watch their common parent directory."""
-V2_WATCH_S: Final = 30.0
-"""A v2 watch cannot tell a dead member from quiet keys, so it compares the keys after this time."""
+TICK_S: Final = 2.0
+V2_SILENT_TICKS: Final = 15
+"""A v2 watch cannot tell a dead member from quiet keys, so it compares the keys after this many
+ticks."""
 
 
 class Unreachable(Exception):
@@ -80,9 +82,10 @@ class Reader(Protocol):
     def read(self) -> dict[str, str]:
         """Return all keys with their values. Raises Unreachable, ReadFailed, ClientError."""
 
-    def wait(self) -> None:
+    def wait(self, tick: Callable[[], bool]) -> None:
         """Block until a key has changed since `read`, or may have changed during an outage.
 
+        `tick` is called about every `TICK_S` seconds, and ends the wait by returning True.
         Raises WatchCanceled or OutageTooLong if changes can no longer be detected.
         """
 
@@ -152,6 +155,15 @@ class _Snapshot:
         return True
 
 
+def _is_in_trees(key: str, trees: set[str]) -> bool:
+    """Return whether `key` is one of `trees`, or is under one of them."""
+    while key not in trees:
+        if (parent := posixpath.dirname(key)) == key:
+            return False
+        key = parent
+    return True
+
+
 def _decoded(pair: KeyValue[bytes]) -> tuple[str, str]:
     key, value = pair.raw_key, pair.raw_value
     return key.decode("utf-8", "surrogateescape"), value.decode("utf-8", "surrogateescape")
@@ -175,12 +187,14 @@ class V3Reader:
         *,
         timeout_s: float,
         page_timeout_s: float,
+        on_empty: Callable[[], None] = lambda: None,
     ) -> None:
         """Each item of `keys` lists the names under which one configured key may be stored.
 
         For example, `("/app", "app")` is one key with and without its leading slash. At least one
         name of each key must be readable. `timeout_s` limits the first request of a read, and
-        `page_timeout_s` limits each later request.
+        `page_timeout_s` limits each later request. `on_empty` is called if the first read finds no
+        key, and may raise ReadFailed.
         """
         self.revisions: dict[str, int] = {}
         self._channel = channel
@@ -188,6 +202,7 @@ class V3Reader:
         self._page_timeout_s = page_timeout_s
         self._keys = keys
         self._outage = outage
+        self._on_empty = on_empty
         self._revision = 0
         self._ranges: list[tuple[bytes, bytes]] = []
         self._watcher: Watcher | None = None
@@ -207,22 +222,21 @@ class V3Reader:
 
     def _read(self) -> dict[str, str]:
         snapshot = _Snapshot(self._calls, self._page_timeout_s)
-        trees: list[str] = []
+        trees: set[str] = set()
         for root in sorted({root for spellings in self._keys for root in spellings}):
-            if not any(is_below(root, tree) for tree in trees):
+            if not _is_in_trees(root, trees):
                 snapshot.read(root, children=False)
                 if snapshot.read(root, children=True):
-                    trees.append(root)
+                    trees.add(root)
         for spellings in self._keys:
-            if not any(
-                root in snapshot.values or any(is_below(root, tree) for tree in trees)
-                for root in spellings
-            ):
+            if not any(root in snapshot.values or _is_in_trees(root, trees) for root in spellings):
                 prefixes = " or ".join([root.rstrip("/") + "/" for root in spellings])
                 raise ReadFailed(
                     f"cannot read {spellings[-1]}: permission denied; "
                     f"grant the user read permission on the prefix {prefixes}"
                 )
+        if not self._revision and not snapshot.values:
+            self._on_empty()
         if snapshot.ranges != self._ranges:  # the user's permissions have changed
             self._close_watcher()
         self._revision, self._ranges = snapshot.revision, snapshot.ranges
@@ -234,9 +248,9 @@ class V3Reader:
             self._watcher.close()
         self._watcher = None
 
-    def wait(self) -> None:
+    def wait(self, tick: Callable[[], bool]) -> None:
         watcher, was_lost = self._watcher or self._start_watcher(), False
-        while True:
+        while not tick():
             if watcher.opened() is None:
                 self._outage.begin()
                 was_lost = True
@@ -247,7 +261,7 @@ class V3Reader:
                 # older revision.
                 self._close_watcher()
                 return
-            updates = watcher.wait()
+            updates = watcher.wait(time.monotonic() + TICK_S)
             if self._is_broken:  # The next read reports an outage, and is correct after a restore.
                 self._close_watcher()
                 time.sleep(max(self._retry_at - time.monotonic(), 0))
@@ -332,14 +346,15 @@ class V2Reader:
     def _is_wanted(self, node: Node) -> bool:
         return any(is_below(node.key, key) or is_below(key, node.key) for key in self._keys)
 
-    def wait(self) -> None:
-        index = self._index + 1
-        while True:
+    def wait(self, tick: Callable[[], bool]) -> None:
+        index, silent_ticks = self._index + 1, 0
+        while not tick():
             try:
-                event = self._api.next_event(
-                    self._folder, index, True, time.monotonic() + V2_WATCH_S
-                )
+                event = self._api.next_event(self._folder, index, True, time.monotonic() + TICK_S)
             except DeadlinePassed:
+                silent_ticks += 1
+                if silent_ticks % V2_SILENT_TICKS:
+                    continue
                 if not self._is_unchanged():
                     return
                 index = self._index + 1

@@ -9,19 +9,18 @@ the files that depend on it (see `dependencies`) are restored, and the others ar
 """
 
 import os
-import sys
 import time
-from collections.abc import Mapping, Sequence
-from typing import Final, NoReturn, Protocol
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, NamedTuple, Protocol
 
 from petcd.base.durations import SIGNAL_WAIT_S_MAX
 from petcd.tools.config_render.dependencies import Dependencies
-from petcd.tools.config_render.functions import FUNCTIONS, Keys
 from petcd.tools.config_render.readers import Outage, Reader, Unreachable
+from petcd.tools.config_render.reloads import Reloads
 from petcd.tools.config_render.resources import BadResource, Resource, read_text
-from petcd.tools.config_render.staging import Staged, run
-from petcd.tools.go_template.execution import Template
-from petcd.tools.go_template.values import Function, Source, TemplateError
+from petcd.tools.config_render.sorted_keys import SortedKeys
+from petcd.tools.config_render.staging import Staged, expanded
+from petcd.tools.config_render.templates import reads_only_keys, rendered
 
 RETRY_S: Final = 2.0
 """The delay before the keys are read again, if no member responded to the previous attempt."""
@@ -40,29 +39,6 @@ class Output(Protocol):
     def flush(self) -> None: ...
 
 
-def rendered(resource: Resource, values: Mapping[str, str]) -> str:
-    """Execute a resource's template and return the output. Raises BadResource.
-
-    `values` holds the keys that the template can read, with their values.
-    """
-    try:
-        text = read_text(resource.template, newline="")
-        # An empty template is probably the result of a failed copy. Rendering it would erase a
-        # configuration file that is in use.
-        if not text:
-            raise BadResource(f"{resource.template} is empty")
-        source = Source(resource.template, text=text)
-        functions = {**FUNCTIONS, **Keys(values).functions()}
-        if resource.template.endswith(".j2"):
-            return _jinja(source, functions)
-        return Template(source, functions).execute()
-    except OSError as error:
-        reason = (error.strerror or str(error)).lower()
-        raise BadResource(f"{resource.template}: {reason} (src of {resource.path})") from None
-    except TemplateError as error:
-        raise BadResource(str(error)) from None
-
-
 def _template_text(resource: Resource) -> str:
     try:
         return read_text(resource.template, newline="")
@@ -70,16 +46,10 @@ def _template_text(resource: Resource) -> str:
         return ""
 
 
-def _jinja(source: Source, functions: Mapping[str, Function]) -> str:
-    try:
-        from petcd.tools.config_render import jinja
-    except ImportError:
-        how = f"pip --python {sys.executable} install Jinja2"
-        raise BadResource(f"{source.name} requires Jinja2; install it with: {how}") from None
-    try:
-        return jinja.execute(source, functions)
-    except jinja.JinjaError as error:
-        raise BadResource(str(error)) from None
+class _Rendering(NamedTuple):
+    template: str
+    values: Mapping[str, str]
+    output: str
 
 
 class Renderer:
@@ -88,37 +58,51 @@ class Renderer:
     def __init__(self, output: Output, wanted: Sequence[Resource], *, noop: bool) -> None:
         self._output = output
         self._noop = noop
-        self._wanted = wanted
+        self._wanted: Sequence[Resource] = ()
         self._dependencies = Dependencies()
         self._written: dict[Resource, Staged] = {}
         """The replaced files that may still have to be restored."""
         self._failures: dict[Resource, str] = {}
         """Why the latest update has left each of these files outdated."""
-        self._pending_reloads: set[Resource] = set()
-        """The replaced files whose `reload_cmd` has not succeeded yet. Each update retries it."""
+        self._reloads = Reloads(output.error_line)
+        self._templates: dict[Resource, str] = {}
+        self._renderings: dict[Resource, _Rendering] = {}
+        """The last output of each resource, so that a change renders only the files it affects."""
         self._warnings: set[str] = set()
         self._earlier_warnings: set[str] = set()
         """The warnings of the previous update, which are not printed again."""
+        self.use(wanted)
+
+    def use(self, wanted: Sequence[Resource]) -> None:
+        """Replace the resources. The files of removed resources stay as they are."""
+        self._wanted, kept = wanted, set(wanted)
+        self._written = {each: old for each, old in self._written.items() if each in kept}
+        self._renderings = {each: last for each, last in self._renderings.items() if each in kept}
+        self._reloads.use([] if self._noop else wanted)
+
+    def retry_reloads(self) -> None:
+        """Run the failed reload commands again, if their delay has passed."""
+        if self._reloads.is_retry_due():
+            self._reload_all(set())
 
     def update(self, values: Mapping[str, str], revisions: Mapping[str, int]) -> int:
         """Write the files that have changed, and reload. Returns the number of failed resources.
 
         `revisions` has the modification revision of each key.
         """
-        templates = {each: _template_text(each) for each in self._wanted}
-        self._dependencies.begin(revisions, self._failures.keys(), templates)
+        self._templates = {each: _template_text(each) for each in self._wanted}
+        self._dependencies.begin(revisions, self._failures.keys(), self._templates)
         self._earlier_warnings, self._warnings, self._failures = self._warnings, set(), {}
         started: set[str] = set()
         try:
-            self._write_all(values)
+            self._write_all(SortedKeys(values))
             self._restore_dependents()
             for resource in self._wanted:
                 if resource in self._failures:
                     self._output.error_line(f"Error: {self._failures[resource]}")
                 elif resource in self._written:
                     self._output.line(f"{resource.dest}: written")
-                    if resource.reload_cmd:
-                        self._pending_reloads.add(resource)
+                    self._reloads.add(resource)
             self._reload_all(started)
         except KeyboardInterrupt:
             # The next run would find the files up to date, and never run the remaining commands.
@@ -128,14 +112,14 @@ class Renderer:
             raise
         self._written = {each: old for each, old in self._written.items() if each in self._failures}
         self._output.flush()
-        return len(self._failures.keys() | self._pending_reloads)
+        return len(self._failures.keys() | self._reloads.pending)
 
     def _warn(self, text: str) -> None:
         if text not in self._warnings and text not in self._earlier_warnings:
             self._output.error_line(f"Warning: {text}")
         self._warnings.add(text)
 
-    def _write_all(self, values: Mapping[str, str]) -> None:
+    def _write_all(self, stored: SortedKeys) -> None:
         """Write each file. A resource that failed is retried if another file was written after it,
         because its check may need that file."""
         rest = self._wanted
@@ -144,7 +128,7 @@ class Renderer:
             for resource in rest:
                 self._failures.pop(resource, None)
                 try:
-                    if self._write(resource, resource.visible(values)):
+                    if self._write(resource, resource.visible(stored)):
                         retries = list(self._failures)
                 except BadResource as error:
                     self._failures[resource] = str(error)
@@ -154,8 +138,15 @@ class Renderer:
         """Render one resource, and return whether its file was replaced. Raises BadResource."""
         if resource.keys and not values:
             roots = ", ".join([root for spellings in resource.keys for root in spellings])
-            self._warn(f"{resource.path}: found no keys at or under {roots}")
-        staged = Staged(resource, rendered(resource, values))
+            problem = f"{resource.path}: found no keys at or under {roots}"
+            # In confd 0.16, the prefix of confd.toml replaced the resource's own prefix.
+            if resource.has_two_prefixes and resource not in self._renderings:
+                raise BadResource(
+                    f"{problem}, where the prefix of confd.toml precedes the resource's own; "
+                    "to render the file anyway, set only one prefix"
+                )
+            self._warn(problem)
+        staged = Staged(resource, self._output_of(resource, values))
         if self._noop:
             difference = staged.difference()
             if staged.is_new and not difference:
@@ -165,6 +156,19 @@ class Renderer:
             self._written.setdefault(resource, staged)
             return True
         return False
+
+    def _output_of(self, resource: Resource, values: Mapping[str, str]) -> str:
+        template, last = self._templates[resource], self._renderings.get(resource)
+        if (
+            last
+            and (last.template, last.values) == (template, values)
+            and reads_only_keys(template)
+        ):
+            return last.output
+        expanded(resource, "reload_cmd", resource.dest)  # An invalid command keeps the old file.
+        output = rendered(resource, values)
+        self._renderings[resource] = _Rendering(template, values, output)
+        return output
 
     def _restore_dependents(self) -> None:
         """Restore each new file that would otherwise be used together with an outdated file."""
@@ -187,48 +191,49 @@ class Renderer:
             self._output.error_line(f"Error: cannot restore the previous file: {error}")
 
     def _reload_all(self, started: set[str]) -> None:
-        """Run each distinct pending command once, and add it to `started` first."""
-        commands: dict[str, list[Resource]] = {}
-        for each in self._wanted:
-            if each in self._pending_reloads:
-                # A shared command takes its last position, after the commands that prepare for it.
-                commands[each.reload_cmd] = [*commands.pop(each.reload_cmd, []), each]
         unrestored = {each.reload_cmd for each in self._written if each in self._failures}
-        for command, resources in commands.items():
-            if command in unrestored:
-                continue
-            started.add(command)
-            try:
-                run(command, f"{resources[0].dest} was written, but reload_cmd failed")
-                self._pending_reloads.difference_update(resources)
-            except BadResource as error:
-                self._output.error_line(f"Error: {error}")
+        self._reloads.run_all(unrestored, started)
 
 
 def keep_updated(
-    reader: Reader, renderer: Renderer, outage: Outage, *, interval_s: float, debounce_s: float
-) -> NoReturn:
+    reader: Reader,
+    renderer: Renderer,
+    outage: Outage,
+    *,
+    interval_s: float,
+    debounce_s: float,
+    is_outdated: Callable[[], bool] = lambda: False,
+) -> None:
     """Render after every change, or every `interval_s` seconds if that is not 0.
 
-    Raises OutageTooLong, ReadFailed, WatchCanceled, ClientError.
+    Returns once `is_outdated` reports that the resources must be read again. Raises OutageTooLong,
+    ReadFailed, WatchCanceled, ClientError.
     """
-    while True:
+    is_over = False
+
+    def tick() -> bool:
+        nonlocal is_over
+        renderer.retry_reloads()
+        is_over = is_over or is_outdated()
+        return is_over
+
+    while not is_over:
         try:
             values = reader.read()
         except Unreachable as error:
             outage.begin(str(error))
-            time.sleep(RETRY_S)
+            _sleep(RETRY_S, tick)
             continue
         outage.end()
         renderer.update(values, reader.revisions)
         if interval_s:
-            _sleep(interval_s)
+            _sleep(interval_s, tick)
         else:
-            reader.wait()
-            _sleep(debounce_s)
+            reader.wait(tick)
+            _sleep(debounce_s, tick)
 
 
-def _sleep(duration_s: float) -> None:
+def _sleep(duration_s: float, tick: Callable[[], bool]) -> None:
     until = time.monotonic() + duration_s
-    while (left_s := until - time.monotonic()) > 0:
+    while (left_s := until - time.monotonic()) > 0 and not tick():
         time.sleep(min(left_s, SIGNAL_WAIT_S_MAX))

@@ -8,6 +8,7 @@ keys = ["/nginx"]                these keys and all keys under them
 ```
 """
 
+import grp
 import os
 import posixpath
 import pwd
@@ -17,6 +18,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from petcd.base.saved_text import UnreadableText, decode
+from petcd.tools.config_render.output_formats import FORMATS
+from petcd.tools.config_render.sorted_keys import SortedKeys
 
 TYPES: Final[Mapping[str, type]] = {
     "src": str,
@@ -25,11 +28,20 @@ TYPES: Final[Mapping[str, type]] = {
     "prefix": str,
     "mode": str,
     "owner": str,
+    "group": str,
     "uid": int,
     "gid": int,
     "check_cmd": str,
     "reload_cmd": str,
+    "output_format": str,
 }
+TIMING_FIELDS: Final = (
+    "check_cmd_timeout",
+    "debounce",
+    "min_reload_interval",
+    "reload_cmd_timeout",
+)
+"""These fields of confd change no file, and are ignored with a warning. Other fields are errors."""
 REQUIRED: Final = ("src", "dest")
 ID_MAX: Final = (1 << 32) - 2
 """The highest user or group ID. `chown` treats ID_MAX + 1 as "do not change"."""
@@ -58,6 +70,7 @@ class Resource:
     """
 
     path: str
+    templates: str
     template: str
     dest: str
     keys: tuple[tuple[str, ...], ...]
@@ -67,13 +80,15 @@ class Resource:
     gid: int | None = None
     check_cmd: str = ""
     reload_cmd: str = ""
+    output_format: str = ""
+    has_two_prefixes: bool = False
 
     def reads(self, key: str) -> bool:
         """Return whether the template can read the stored key `key`."""
         return any(is_below(key, root) for spellings in self.keys for root in spellings)
 
-    def visible(self, values: Mapping[str, str]) -> dict[str, str]:
-        """Select this resource's keys from `values`, under the names that its template uses.
+    def visible(self, stored: SortedKeys) -> dict[str, str]:
+        """Select this resource's keys from `stored`, under the names that its template uses.
 
         The template's name for a key is the stored key with the resource's prefix removed, and it
         starts with a slash. A key that is stored without a leading slash is visible under two
@@ -82,9 +97,11 @@ class Resource:
         """
         start = len(self.prefix.rstrip("/"))
         absolute, relative = {}, {}
-        for key, value in values.items():
-            if not self.reads(key):
-                continue
+        roots = [root for spellings in self.keys for root in spellings]
+        keys = {root for root in roots if root in stored.values}
+        keys.update(*(stored.starting_with(root.rstrip("/") + "/") for root in roots))
+        for key in sorted(keys):
+            value = stored.values[key]
             if key.startswith("/"):
                 absolute[_cleaned(key[start:])] = value
             else:
@@ -163,13 +180,11 @@ def check_type(path: str, name: str, value: object, wanted: type) -> None:
 
 
 def resources(
-    confdir: str, prefix: str, warn: Callable[[str], None], prefix_file: str = ""
+    confdir: str, prefix: str, warn: Callable[[str], None], *, joins: bool = False
 ) -> list[Resource]:
     """Read all resources under `confdir`/conf.d, sorted by path. Raises BadResource.
 
-    A non-empty `prefix` replaces the prefix of each resource. `prefix_file` is the path of the
-    settings file that set `prefix`, or "" if no file did. If `prefix_file` is given, `warn` is
-    called for each resource whose own prefix is replaced by a different prefix.
+    A non-empty `prefix` replaces the prefix of each resource or, with `joins`, precedes it.
     """
     top = os.path.join(confdir, "conf.d")
     if not os.path.isdir(top):
@@ -182,31 +197,30 @@ def resources(
     ]
     if not paths:
         raise BadResource(f"{top} contains no .toml files")
-    found = []
-    for path in sorted(paths):
-        fields = _fields(path, warn)
-        own = fields.get("prefix", "")
-        if prefix_file and own and _cleaned(own) != _cleaned(prefix):
-            warn(f"{path}: ignoring prefix {own!r}: {prefix_file} overrides it with {prefix!r}")
-        found.append(_resource(path, fields, confdir, prefix or own, warn))
-    return found
+    return [_resource(path, _fields(path, warn), confdir, prefix, joins) for path in sorted(paths)]
 
 
 def _resource(
-    path: str, fields: Mapping[str, Any], confdir: str, prefix: str, warn: Callable[[str], None]
+    path: str, fields: Mapping[str, Any], confdir: str, prefix: str, joins: bool
 ) -> Resource:
+    own = fields.get("prefix", "")
+    has_two_prefixes = joins and bool(prefix.strip("/") and own.strip("/"))
+    prefix = f"{prefix}/{own}" if joins and prefix else prefix or own
     uid, gid = (fields.get(name, ID_UNSET) for name in ("uid", "gid"))
     return Resource(
         path=path,
+        templates=os.path.join(confdir, "templates"),
         template=os.path.join(confdir, "templates", fields["src"]),
         dest=fields["dest"],
         keys=tuple(_spellings(prefix, key) for key in fields["keys"]),
         prefix=_cleaned(prefix),
         mode=_mode(path, fields),
-        uid=_owner_uid(path, fields, warn) if uid == ID_UNSET else uid,
-        gid=None if gid == ID_UNSET else gid,
+        uid=_account_id(path, fields, "owner") if uid == ID_UNSET else uid,
+        gid=_account_id(path, fields, "group") if gid == ID_UNSET else gid,
         check_cmd=fields.get("check_cmd", ""),
         reload_cmd=fields.get("reload_cmd", ""),
+        output_format=fields.get("output_format", ""),
+        has_two_prefixes=has_two_prefixes,
     )
 
 
@@ -215,14 +229,20 @@ def _fields(path: str, warn: Callable[[str], None]) -> dict[str, Any]:
     table = document.pop("template", None)
     if not isinstance(table, dict):
         raise BadResource(f"{path}: the table [template] is missing")
+    if "backend" in document:
+        raise BadResource(f"{path}: [backend] is not supported; run one command for each cluster")
     for name in document:
-        warn(f"{path}: ignoring {name}: it is outside the table [template]")
+        raise BadResource(f"{path}: {name} is outside the table [template]; move or remove it")
     fields = lowercased(path, table)
     for name, value in fields.items():
         if name in TYPES:
             check_type(path, name, value, TYPES[name])
+        elif name in TIMING_FIELDS:
+            warn(f"{path}: ignoring {name}")
         else:
-            warn(f"{path}: ignoring {name}: the supported fields are {', '.join(TYPES)}")
+            raise BadResource(f"{path}: unknown field {name}; the fields are {', '.join(TYPES)}")
+    if fields.get("output_format", "") not in ("", *FORMATS):
+        raise BadResource(f"{path}: output_format must be one of {', '.join(FORMATS)}")
     for name in ("uid", "gid"):
         if not ID_UNSET <= fields.get(name, 0) <= ID_MAX:
             raise BadResource(f"{path}: {name} must be a number from 0 to {ID_MAX}")
@@ -247,17 +267,11 @@ def _mode(path: str, fields: Mapping[str, Any]) -> int | None:
     return mode
 
 
-def _owner_uid(path: str, fields: Mapping[str, Any], warn: Callable[[str], None]) -> int | None:
-    """Return the user ID of the resource's `owner`, or None if `owner` is unset or unknown.
-
-    An unknown user is only a warning, because confd ignores this field and so accepts such a
-    resource.
-    """
-    owner = fields.get("owner")
-    if not owner:
+def _account_id(path: str, fields: Mapping[str, Any], field: str) -> int | None:
+    """Return the ID of the resource's `owner` or `group`, or None if that field is unset."""
+    if not (name := fields.get(field)):
         return None
     try:
-        return pwd.getpwnam(owner).pw_uid
+        return pwd.getpwnam(name).pw_uid if field == "owner" else grp.getgrnam(name).gr_gid
     except KeyError:
-        warn(f"{path}: ignoring owner: there is no user {owner!r} on this machine")
-        return None
+        raise BadResource(f"{path}: the {field} {name!r} does not exist on this machine") from None

@@ -1,8 +1,8 @@
 """Reads `confd.toml`, confd's own configuration file.
 
 Each setting is translated to the `petcd config render` flag that has the same effect. A setting
-without such a flag produces a warning, because a silently ignored setting can make the renderer
-read the wrong keys and overwrite a good file.
+without such a flag is an error unless it is known to change no file, because an ignored setting can
+make the renderer read the wrong keys and overwrite a good file.
 
 Source: confd's configuration guide.
 """
@@ -19,23 +19,39 @@ FLAG_OF_SETTING: Final[Mapping[str, str]] = {
     "client_insecure": "insecure-skip-tls-verify",
     "client_key": "key",
     "confdir": "confdir",
+    "debounce": "debounce",
     "noop": "noop",
     "onetime": "onetime",
     "prefix": "prefix",
-    "sync-only": "sync-only",
+    "sync_only": "sync-only",
 }
 """Maps a `confd.toml` setting to the equivalent `petcd config render` flag. It lists only the
 settings whose values need no conversion."""
 TYPES: Final[Mapping[str, type]] = {
     **dict.fromkeys(("backend", "confdir", "prefix", "scheme", "srv_domain", "srv_record"), str),
     **dict.fromkeys(("client_cakeys", "client_cert", "client_key", "password", "username"), str),
-    **dict.fromkeys(("basic_auth", "client_insecure", "noop", "onetime", "sync-only"), bool),
+    **dict.fromkeys(("basic_auth", "client_insecure", "noop", "onetime", "sync_only"), bool),
+    "debounce": str,
     "interval": int,
     "nodes": list,
     "watch": bool,
 }
 """Every supported setting, with its type."""
-API_OF_BACKEND: Final = {"etcd": "2", "etcdv3": "3"}
+IGNORED: Final = {
+    *("log_level", "log_format", "metrics_addr", "systemd_notify", "watchdog_interval"),
+    *("template_cache", "stat_cache_ttl", "keep_stage_file", "batch_interval"),
+    *("backend_timeout", "dial_timeout", "read_timeout", "write_timeout", "preflight_timeout"),
+    *("check_cmd_timeout", "reload_cmd_timeout", "shutdown_timeout", "watch_error_backoff"),
+    *("retry_max_attempts", "retry_base_delay", "retry_max_delay"),
+    # confd uses the following settings only with other backends.
+    *("auth_token", "auth_type", "app_id", "user_id", "role_id", "secret_id", "path", "table"),
+    *("separator", "file", "filter", "acm_export_private_key", "imds_cache_ttl"),
+    *("secretsmanager_version_stage", "secretsmanager_no_flatten"),
+}
+"""The settings of confd that change no file. They are ignored with a warning."""
+API_OF_BACKEND: Final = {"etcd": "0", "etcdv3": "3"}
+"""`etcd` meant the v2 API until confd 0.16, and now means v3. It selects the API 0, with which the
+command reads v3, but stops if only v2 has the keys."""
 DEFAULT_INTERVAL_S: Final = 600
 """confd's polling interval when `watch` is false."""
 INTERVAL_MAX_S: Final = 365 * 24 * 3600
@@ -64,14 +80,18 @@ def flag_values(
 
 
 def _read(path: str, warn: Callable[[str], None]) -> dict[str, Any]:
-    settings = lowercased(path, read_toml(path))
+    named = lowercased(path, read_toml(path))
+    settings = {name.replace("-", "_"): value for name, value in named.items()}
+    if len(settings) < len(named):
+        raise BadResource(f"{path}: a setting is spelled both with - and with _; remove one")
     for name, value in settings.items():
         if name in TYPES:
             check_type(path, name, value, TYPES[name])
-        elif name in ("log-level", "log_level"):
-            warn(f"{path}: ignoring {name}: petcd config render has no log levels")
-        else:
-            warn(f"{path}: ignoring {name}: the supported settings are {', '.join(sorted(TYPES))}")
+        elif name in IGNORED:
+            warn(f"{path}: ignoring {name}")
+        elif (name, value) != ("failure_mode", "best-effort"):
+            supported = ", ".join(sorted(TYPES))
+            raise BadResource(f"{path}: {name} is not supported; the settings are {supported}")
     return settings
 
 
@@ -81,8 +101,7 @@ def _api(path: str, settings: Mapping[str, Any]) -> dict[str, str]:
         return {}
     if backend not in API_OF_BACKEND:
         raise BadResource(
-            f'{path}: backend {backend!r} is not supported; use "etcdv3" for the v3 API or "etcd" '
-            "for the v2 API, or pass --api"
+            f'{path}: backend {backend!r} is not supported; use "etcd", or pass --api'
         )
     return {"api": API_OF_BACKEND[backend]}
 

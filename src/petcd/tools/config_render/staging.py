@@ -5,7 +5,7 @@ compare -> write a temporary file next to it -> check_cmd -> rename
 ```
 
 The rename is atomic, so a reader sees either the old file or the new file. If the check fails, the
-old file is kept. The `renderer` module decides when `reload_cmd` runs.
+old file is kept. The `reloads` module decides when `reload_cmd` runs.
 
 If the owner or the group cannot be set, the file is still written, with a warning. It then loses
 its setuid or setgid bit, which would otherwise apply to another account.
@@ -178,13 +178,8 @@ class Staged:
         return True
 
     def _check(self, path: str) -> None:
-        command = self._resource.check_cmd
-        if command:
-            try:
-                source = Source(f"{self._resource.path}: check_cmd", text=command)
-                command = Template(source, {}).execute({"src": path})
-            except TemplateError as error:
-                raise BadResource(str(error)) from None
+        if self._resource.check_cmd:
+            command = expanded(self._resource, "check_cmd", path)
             run(command, f"{self._resource.dest} was not replaced: check_cmd failed", is_check=True)
 
     def _replace(self, path: str, warn: Callable[[str], None]) -> bool:
@@ -205,6 +200,22 @@ class Staged:
 
 def _permissions(status: os.stat_result) -> tuple[int, int, int]:
     return stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid
+
+
+def expanded(resource: Resource, field: str, src: str) -> str:
+    """Return the command in `field`, with `{{.src}}` and `{{.dest}}` replaced. Raises BadResource.
+
+    Any other name is an error, because the command would get the text `<no value>`.
+    """
+    source = Source(f"{resource.path}: {field}", text=getattr(resource, field))
+    advice = 'write a literal {{ as {{"{{"}}'
+    try:
+        command = Template(source, {}).execute({"src": src, "dest": resource.dest})
+    except TemplateError as error:
+        raise BadResource(f"{error}; {advice}") from None
+    if "<no value>" in command:
+        raise BadResource(f"{source.name} can use only {{{{.src}}}} and {{{{.dest}}}}; {advice}")
+    return command
 
 
 def run(command: str, complaint: str, *, is_check: bool = False) -> None:

@@ -33,11 +33,14 @@ def test_flags_and_variables_override_the_file(site: Site) -> None:
     assert site.render("--onetime", "--prefix=/web") == (0, f"{site.dest}: written\n", "")
 
 
-def test_a_prefix_that_replaces_the_prefix_of_a_resource_is_reported(site: Site) -> None:
-    site.resource(prefix='"/other"')
+def test_the_prefix_precedes_the_prefix_of_a_resource(site: Site) -> None:
     (site.folder / "confd.toml").write_text('prefix = "/web"\n')
-    code, _, err = site.render("--onetime")
-    assert code == 0 and "ignoring prefix '/other'" in err and "overrides it with '/web'" in err
+    site.template('{{getvs "/*"}}')
+    code, _, err = site.render("--onetime")  # confd 0.16 would read /web, not /web/web.
+    assert code == 1 and "set only one prefix" in err and not site.dest.exists()
+    site.resource(prefix='"upstream"', keys='["/"]')
+    assert site.render("--onetime")[0] == 0
+    assert site.dest.read_text() == "[10.0.1.100:80 10.0.1.101:80]"
 
 
 def test_a_file_elsewhere_can_name_the_directory_and_turn_the_commands_off(site: Site) -> None:
@@ -48,7 +51,9 @@ def test_a_file_elsewhere_can_name_the_directory_and_turn_the_commands_off(site:
     assert run(program, *words, env={}) == (0, f"{site.dest}: written\n", "")
 
 
-@pytest.mark.parametrize("text", ["prefix = /web", "prefix = 1", 'backend = "consul"'])
+@pytest.mark.parametrize(
+    "text", ["prefix = /web", "prefix = 1", 'backend = "consul"', 'prefx = "/a"']
+)
 def test_a_bad_file_stops_the_command_before_it_writes(site: Site, text: str) -> None:
     (site.folder / "confd.toml").write_text(text)
     code, _, err = site.render("--onetime")
@@ -72,7 +77,8 @@ def test_the_default_file_is_reported_when_another_directory_is_used(
         ("", {}),
         ('noop = false\nprefix = ""', {}),
         ('Prefix = "/a"\rnoop = true', {"prefix": "/a", "noop": "True"}),
-        ('backend = "etcd"', {"api": "2"}),
+        ('backend = "etcd"', {"api": "0"}),
+        ('sync_only = true\nfailure_mode = "best-effort"', {"sync-only": "True"}),
         ('backend = "etcdv3"', {"api": "3"}),
         ("interval = 10", {"interval": "10s"}),
         ("watch = false", {"interval": "600s"}),
@@ -111,8 +117,7 @@ def test_endpoints_come_from_srv_records(
 @pytest.mark.parametrize(
     ("text", "warning"),
     [
-        ('log-level = "debug"', "ignoring log-level: petcd config render has no log levels"),
-        ('prefx = "/a"', "ignoring prefx: the supported settings are backend, "),
+        ('log-level = "debug"', "ignoring log_level"),
         ('username = "a"', "ignoring username and password: they require basic_auth = true"),
     ],
 )
@@ -125,6 +130,7 @@ def test_an_ignored_setting_is_reported(tmp_path: Path, text: str, warning: str)
     ("text", "complaint"),
     [
         ('interval = "10"', "interval must be an integer without quotes, not '10'"),
+        ('failure_mode = "fail-fast"', "failure_mode is not supported"),
         ("interval = 0", "interval must be from 1 to"),
         ('nodes = "a:1"', "nodes must be a list"),
         ("password = 1234", "password must be a quoted string$"),

@@ -137,6 +137,11 @@ def test_one_bad_template_does_not_hinder_the_others(site: Site) -> None:
         ({"dest": r'"a\u0000"'}, "dest must not contain a NUL character"),
         ({"Dest": '"b"'}, "dest is set twice"),
         ({"gid": "-2"}, "gid must be a number from 0 to 4294967294"),
+        ({"owner": '"no-such-user"'}, "the owner 'no-such-user' does not exist"),
+        ({"group": '"no-such-group"'}, "the group 'no-such-group' does not exist"),
+        ({"reload_command": '"true"'}, "unknown field reload_command"),
+        ({"output_format": '"ini"'}, "output_format must be one of"),
+        ({"mode": '"0600"\n[backend]'}, "[backend] is not supported"),
         ({"uid": "0 0"}, "is not valid TOML: "),
     ],
 )
@@ -172,7 +177,7 @@ def test_jinja_has_the_same_functions(site: Site) -> None:
     [
         ("\n{% if %}", "nginx.j2:2: Expected an expression, got 'end of statement block'"),
         ("\n\n{{ nosuch }}", "nginx.j2:3: 'nosuch' is undefined"),
-        ('\n{{ getv("/none") }}', "nginx.j2:2: key /none does not exist"),
+        ('\n{{ getv("/none") }}', 'nginx.j2:2: key /none does not exist; use getv("/none", '),
         (r'{{ "\ud800" }}', "nginx.j2 outputs an unpaired surrogate"),
         ("{{ getv.__globals__ }}", "nginx.j2:1: access to attribute '__globals__'"),
     ],
@@ -231,7 +236,7 @@ def test_a_change_that_was_compacted_before_it_was_seen_still_counts(
         assert reader.read() == {"/web/workers": "2"}
         client.put("/web/workers", "3")
         client.compact(client.put("/other", "").revision)
-        reader.wait()
+        reader.wait(bool)
         assert reader.read() == {"/web/workers": "3"}
 
 
@@ -290,7 +295,7 @@ def test_a_silent_v2_watch_ends_only_once_the_keys_differ() -> None:
 
     reader = V2Reader(Dead(), 1.0, ["/web"])
     reader.read()
-    reader.wait()
+    reader.wait(bool)
     assert not list(values)
 
 
@@ -305,11 +310,11 @@ def test_keys_are_read_again_after_an_outage(
             raise next(outages)
 
     monkeypatch.setattr(readers, "RETRY_S", 0.0)
-    V2Reader(Gone(), 1.0, ["/web"]).wait()
+    V2Reader(Gone(), 1.0, ["/web"]).wait(bool)
     streams = iter([None, "a stream"])
     monkeypatch.setattr(Watcher, "opened", lambda _: next(streams))
     with v3_reader(petcd_server, ["/web"]) as reader:
-        reader.wait()
+        reader.wait(bool)
 
 
 @pytest.mark.parametrize("api", ["2", "3"])
@@ -329,13 +334,6 @@ def test_rendering_exits_after_a_long_outage(
 
 
 # -- ownership -------------------------------------------------------------------------------------
-
-
-def test_an_unknown_owner_is_a_warning(site: Site) -> None:
-    site.resource(owner='"no-such-user"', gid="-1")
-    code, _, err = site.render("--onetime")
-    assert (code, site.dest.read_text()) == (0, WANTED)
-    assert "ignoring owner: there is no user 'no-such-user' on this machine" in err
 
 
 def test_an_owner_that_cannot_be_set_stops_no_update_and_causes_no_extra_reload(
@@ -404,7 +402,8 @@ def test_a_resource_that_matches_no_key_is_reported(site: Site) -> None:
 def test_a_setting_outside_the_table_is_reported(site: Site) -> None:
     path = site.folder / "conf.d" / "nginx.toml"
     path.write_text('mode = "0600"\n' + path.read_text())
-    assert "ignoring mode: it is outside the table [template]" in site.render("--onetime")[2]
+    assert "mode is outside the table [template]" in site.render("--onetime")[2]
+    assert not site.dest.exists()
 
 
 def test_a_v2_user_who_may_not_watch_the_common_parent_polls(
@@ -415,7 +414,7 @@ def test_a_v2_user_who_may_not_watch_the_common_parent_polls(
             raise KeysError(110, "The request requires user authentication", "", 0)
 
     monkeypatch.setattr(readers, "POLL_S", 0.0)
-    V2Reader(Denying(), 1.0, ["/app", "/db"]).wait()
+    V2Reader(Denying(), 1.0, ["/app", "/db"]).wait(bool)
 
 
 def test_text_is_utf8_in_an_ascii_locale(site: Site, client: petcd.Client[str]) -> None:

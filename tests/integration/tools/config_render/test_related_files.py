@@ -8,7 +8,7 @@ import pytest
 
 import petcd
 from petcd.cli.ctl.console import Console
-from petcd.tools.config_render import renderer
+from petcd.tools.config_render import reloads, renderer
 from petcd.tools.config_render.resources import resources
 from tests.support.tools.confd_site import Site
 
@@ -117,7 +117,7 @@ def test_an_interrupted_update_loses_no_reload(site, client, monkeypatch) -> Non
 
     add("cert", "true"), add("key")
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr(renderer, "run", interrupt)
+        patch.setattr(reloads, "run", interrupt)
         following(client)(cert="1", key="1")
     assert site.render("--onetime")[0] == 0
     assert lines("reloads") == ["1 1"]
