@@ -66,6 +66,7 @@ nav:
       - HTTP and JSON: getting-started/curl.md
       - Web console: getting-started/console.md
       - Browse, export and compare keys: getting-started/keys.md
+      - Manage configuration from git: getting-started/configuration.md
   - Python library:
       - Client: python/client.md
       - Recipes: python/recipes.md

@@ -6,6 +6,7 @@ import dns.message
 import dns.query
 import pytest
 
+import petcd
 from tests.support.docs.examples import DOCS, blocks
 from tests.support.docs.pages import follow
 from tests.support.harness.external_tools import etcd_release
@@ -36,6 +37,26 @@ def test_the_etcdctl_examples_work(tmp_path: Path) -> None:
 def test_keys_are_exported_and_compared(tmp_path: Path) -> None:
     with follow("getting-started/keys.md", tmp_path) as page:
         page.embed_member()
+
+
+def test_configuration_is_managed_from_git_by_a_user_who_is_not_root(tmp_path: Path) -> None:
+    with follow("getting-started/configuration.md", tmp_path) as page:
+        (yaml,) = (each for each in blocks(page.text) if each.language == "yaml")
+        page.do("rm bin/petcd bin/etcdctl; mkdir config")  # Those scripts connect without TLS.
+        (tmp_path / "config/db.yaml").write_text(yaml.text)
+        page.do(
+            "petcd init --member m1=10.0.0.1:2379 --data-dir $PWD/data --backup-dir $PWD/backup"
+        )
+        config = "petcd-tls/members/m1/etcd.yaml"
+        password = "--initial-root-password-file petcd-tls/root-password"
+        page.do(f"etcd --config-file {config} --bootstrap-only {password}")
+        page.shell.cleanup.enter_context(
+            petcd.Server(config_file=str(tmp_path / config), process=False)
+        )
+        page.run_until(None)
+        page.do("export ETCDCTL_{CERT,KEY}=petcd-tls/clients/pay.pem")
+        page.do("etcdctl get /config/shared/a && etcdctl get /config/pay/db/host | grep db1")
+        assert "permission denied" in page.do("! petcd config apply --prefix /config/pay -y config")
 
 
 def test_both_consoles_start(tmp_path: Path) -> None:

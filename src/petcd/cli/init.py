@@ -13,6 +13,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, INT, STRING, STRING_ARRAY, STRINGS, Flag, FlagSet
 from petcd.tools import ToolError
+from petcd.tools.cluster_files.application_users import GRANT_FLAGS
 lazy from petcd.cli.init_actions import act
 
 DAYS_MAX = 3650
@@ -43,9 +44,16 @@ FLAGS = (
     ),
     Flag(
         "grant",
-        STRING_ARRAY,
+        STRINGS,
         [],
-        "create the --client's user, with access to this key prefix",
+        "comma-separated key prefixes that the --client may read and write",
+        guard=None,
+    ),
+    Flag(
+        "grant-read",
+        STRINGS,
+        [],
+        "comma-separated key prefixes that the --client may only read",
         guard=None,
     ),
     Flag(
@@ -175,7 +183,7 @@ def selected_action(flags: FlagSet) -> str:
     action = selected[0] if selected else ""
     reject_empty(flags, "backup-dir", "retire", "forget", "rebuild", "ssh")
     _check_combination(action, flags)
-    if "grant" in flags.given:
+    if flags.given & GRANT_FLAGS.keys():
         _check_grant(flags)
     return action
 
@@ -202,12 +210,19 @@ def _check_combination(action: str, flags: FlagSet) -> None:
 
 
 def _check_grant(flags: FlagSet) -> None:
-    if others := sorted(flags.given - {"grant", "client", "days"}):
-        raise UsageError(f"--{others[0]} cannot be combined with --grant")
+    given = sorted(flags.given & GRANT_FLAGS.keys())
+    if others := sorted(flags.given - {*given, "client", "days"}):
+        raise UsageError(f"--{others[0]} cannot be combined with --{given[0]}")
     if len(flags.strings("client")) != 1 or "root" in flags.strings("client"):
-        raise UsageError("--grant requires one --client other than root")
-    if not all(flags.strings("grant")):
-        raise UsageError("--grant is empty; pass a key prefix, such as /app/")
+        raise UsageError(f"--{given[0]} requires one --client other than root")
+    for name in given:
+        for prefix in flags.strings(name) or [""]:
+            if not prefix:
+                raise UsageError(f"--{name} is empty; pass key prefixes, such as /app/,/shared/")
+            if prefix != prefix.strip():
+                raise UsageError(f"--{name} has a space around {prefix!r}; remove it")
+    if both := set(flags.strings("grant")) & set(flags.strings("grant-read")):
+        raise UsageError(f"{min(both)} is in both --grant and --grant-read")
 
 
 INIT = Command(
@@ -233,6 +248,7 @@ have, with the majority's values; --backup-dir gives it another backup directory
         ),
         ("% init --client alice", "add a client certificate to an existing directory"),
         ("% init --client app --grant /app/", "add an application that reads and writes /app/"),
+        ("% init --client web --grant-read /app/,/shared/", "add one that only reads two prefixes"),
         ("% init --member m4=10.0.0.4", "add a member that will join the running cluster"),
         ("% init --retire m3 --member m4=10.0.0.4", "replace a host"),
         ("% init --retire m2,m3 --lost --member m4=10.0.0.4,m5=10.0.0.5", "replace lost hosts"),

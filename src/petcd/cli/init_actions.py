@@ -28,6 +28,7 @@ from petcd.tools.apply import rebuild
 from petcd.tools.apply.ssh import Login
 from petcd.tools.cluster_files import application_users, checkout, production, review
 from petcd.tools.cluster_files import description as descriptions
+from petcd.tools.cluster_files.application_users import GRANT_FLAGS
 from petcd.tools.cluster_files.description import REBUILD, Description
 from petcd.tools.cluster_files.folder import BACKUP_KEY, FOLDER, Folder, FolderError, Hosts
 from petcd.tools.cluster_files.inheritance import majority
@@ -100,7 +101,7 @@ def _edit(action: str, folder: Folder, description: Description, flags: FlagSet)
     if "forget" in flags.given:
         text = init_retire.forget(folder, description, flags.strings("forget"))
         return text + _update_lines(folder)
-    if "grant" in flags.given:
+    if flags.given & GRANT_FLAGS.keys():
         return _grant(folder, description, flags)
     if folder.is_production or "backup-dir" in flags.given:
         return _change(folder, description, flags)
@@ -109,9 +110,11 @@ def _edit(action: str, folder: Folder, description: Description, flags: FlagSet)
 
 def _grant(folder: Folder, description: Description, flags: FlagSet) -> str:
     """Create a client's user, and then its certificate unless that exists."""
-    name, prefixes = checked_name(flags.strings("client")[0]), flags.strings("grant")
-    application_users.grant(folder, name, prefixes)
-    text = "".join(f"granted {name} read and write access to the prefix {p}\n" for p in prefixes)
+    name = checked_name(flags.strings("client")[0])
+    access = {p: kind for flag, kind in GRANT_FLAGS.items() for p in flags.strings(flag)}
+    application_users.grant(folder, name, access)
+    words = {"read": "read", "readwrite": "read and write"}
+    text = "".join(f"granted {name} {words[access[p]]} access to the prefix {p}\n" for p in access)
     if os.path.exists(path := folder.at(f"clients/{name}.pem")):
         return f"{text}kept {path}\n"
     return text + _change(folder, description, flags)
@@ -153,7 +156,7 @@ def _check_creation(folder: Folder, action: str, flags: FlagSet) -> None:
     problem = f"{folder.path} is not a petcd init directory; pass the cluster's directory"
     if (
         action
-        or flags.given & {"retire", "forget", "grant"}
+        or flags.given & {"retire", "forget", *GRANT_FLAGS}
         or (flags.given & {"set", "ssh"} and "backup-dir" not in flags.given)
     ):
         if flags.given & {"set", "ssh"} and "member" in flags.given:
@@ -186,7 +189,16 @@ def _are_additions(members: Sequence[PlannedMember], folder: Folder, flags: Flag
 
 
 def _reject_production_flags(flags: FlagSet) -> None:
-    names = {"set", "ssh", "retire", "forget", "grant", "commands", "history", "new-backup-key"}
+    names = {
+        "set",
+        "ssh",
+        "retire",
+        "forget",
+        *GRANT_FLAGS,
+        "commands",
+        "history",
+        "new-backup-key",
+    }
     for name in sorted(flags.given & names):
         raise FolderError(f"--{name} needs the production setup; add that with --backup-dir first")
 

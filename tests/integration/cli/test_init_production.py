@@ -119,6 +119,8 @@ def test_a_setting_reaches_all_members_and_later_members(folder: Path) -> None:
         ("--member=m4=10.0.0.3", "10.0.0.3 would run two members"),
         ("--member=m4=127.0.0.1", "cannot reach a loopback address"),
         ("--client=app --grant=", "--grant is empty"),
+        ("--client=app --grant-read=/a/,", "--grant-read is empty"),
+        ("--client=app --grant=/a/,/b/ --grant-read=/b/", "/b/ is in both"),
         ("--grant=/app/", "requires one --client"),
         ("--retire=m9", "has no member m9"),
         ("--retire=", "--retire is empty"),

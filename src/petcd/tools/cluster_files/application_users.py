@@ -3,8 +3,9 @@
 Users are cluster data. The description omits them, so no rollout restores a revoked permission.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping
 from contextlib import suppress
+from typing import Final, Literal
 
 from petcd.client.blocking.client import Client
 from petcd.client.errors import ClientError, FailedPrecondition
@@ -12,13 +13,17 @@ from petcd.client.settings import Tls
 from petcd.tools.cluster_files.folder import Folder, FolderError
 from petcd.tools.cluster_files.settings_file import listed
 
+type Access = Literal["read", "readwrite"]
+
+GRANT_FLAGS: Final[Mapping[str, Access]] = {"grant": "readwrite", "grant-read": "read"}
+"""The flags of `petcd init` that grant access."""
 _TIMEOUT_S = 30.0
 
 
-def grant(folder: Folder, name: str, prefixes: Sequence[str]) -> None:
-    """Give a user read and write access through a role of its name. Idempotent.
+def grant(folder: Folder, name: str, access: Mapping[str, Access]) -> None:
+    """Give a user `access` to each prefix, through a role of its name. Idempotent.
 
-    Raises ValueError and OSError.
+    An earlier grant of the same prefix is replaced. Raises ValueError and OSError.
     """
     members, pair = folder.configurations().values(), folder.at("clients/root.pem")
     urls = [url for values in members for url in listed(values["advertise-client-urls"])]
@@ -30,8 +35,8 @@ def grant(folder: Folder, name: str, prefixes: Sequence[str]) -> None:
             with suppress(FailedPrecondition):  # The user exists.
                 client.users.add(name, None)
             client.users.grant(name, name)
-            for prefix in prefixes:
-                client.roles.grant(name, "readwrite", prefix=prefix)
+            for prefix, kind in access.items():
+                client.roles.grant(name, kind, prefix=prefix)
     except ClientError as error:
         raise FolderError(
             f"cannot grant access to {name}: {error}; repeat this command when the cluster runs "
