@@ -105,6 +105,20 @@ def test_etcd_and_petcd_leasing_proxies_transfer_key_ownership(start_server: Sta
                 assert told in page.read()
 
 
+def test_a_watch_takes_no_cached_revision_for_a_restore(start_server: StartServer) -> None:
+    member = start_server("etcd")
+    with (
+        proxy_of("etcd", member.port, "--experimental-leasing-prefix", "leasing/") as port,
+        petcd.Client(f"127.0.0.1:{port}") as client,
+        petcd.Client(f"127.0.0.1:{member.port}") as direct,
+        client.watch(prefix="/a/") as watch,
+    ):
+        for number in range(4):
+            direct["/a/1"] = str(number)
+            assert watch.next(WAIT_S).value == str(number)
+            watch._feed.watcher.close()
+
+
 def test_a_script_gets_the_same_results_through_both_proxies(start_server: StartServer) -> None:
     assert_same(outputs_of("etcd", start_server), outputs_of("petcd", start_server))
 

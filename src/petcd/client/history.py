@@ -71,7 +71,8 @@ class History:
             return False
         witnesses = list(_witnesses_of(self._events)) or self._summary
         if witnesses or created.revision < self.revision:
-            current = yield RangeRequest(key=keys.key, count_only=True)
+            # etcd's leasing proxy would serve a single key from its cache, with an old revision.
+            current = yield RangeRequest(key=keys.key, range_end=keys.key + b"\0", count_only=True)
             if current.header is not None and current.header.revision < self.revision:
                 return False
         for request, contents in witnesses:
