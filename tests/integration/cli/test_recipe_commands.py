@@ -12,6 +12,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from types import SimpleNamespace
 
@@ -192,6 +193,26 @@ def test_a_job_that_was_done_too_late_is_reported() -> None:
         b"the job finished after this worker's claim on it had expired; "
         b"the job can be redelivered\n"
     )
+
+
+@pytest.mark.parametrize("is_taken", [True, False])
+def test_a_command_outlives_its_claim_until_another_worker_has_the_job(
+    command: Run, petcd_server, petcd_client, tmp_path, is_taken
+) -> None:
+    queue, started, value = petcd_client.queue("mails"), tmp_path / "started", "x" * 200_000
+    queue.push(value)
+    script = f"touch {started}; sleep {60 if is_taken else 2.5}; test $(wc -c) = {len(value)}"
+
+    def end_claim() -> None:
+        wait_until(started.exists)
+        petcd_server.clock.advance(3)
+        assert not is_taken or queue.pull(30).attempts == 2
+
+    with ThreadPoolExecutor() as pool:
+        ending = pool.submit(end_claim)
+        result = command("queue", "pull", "--ttl=2s", "mails", "--", "sh", "-c", script)
+        ending.result()
+    assert (result[0], "the command was terminated" in result[2]) == (is_taken, is_taken)
 
 
 def test_no_job_is_taken_for_a_command_that_does_not_exist(command: Run, petcd_server) -> None:

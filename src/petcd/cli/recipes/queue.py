@@ -230,7 +230,8 @@ command's exit code. Without a command, the job is printed and counts as complet
 Delivery is at-least-once: if a worker dies, its job is redelivered after --ttl, so the command
 should be idempotent. The command's environment contains PETCD_ATTEMPT, which starts at 1, and
 PETCD_TOKEN, a fencing token that increases with each delivery. PETCD_RUN_ID identifies the
-command's child processes.
+command's child processes. The command is terminated if the worker finds that its claim has expired
+and another worker has started the job.
 
 On Ctrl-C or SIGTERM, the command gets SIGTERM. On Linux, the child processes that outlive the
 command then get SIGTERM, and SIGKILL after 10 seconds. The job is requeued after they exit.

@@ -21,7 +21,9 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework.flags import BOOL, DURATION, UINT, Flag
 from petcd.cli.recipes.output_pipe import OutputPipe
 from petcd.client.blocking.recipes.queue import Job, Queue
-from petcd.client.errors import ClientError, OutcomeUnknown
+from petcd.client.errors import ClientError, FailedPrecondition, OutcomeUnknown
+
+CLAIM_CHECK_S = 1.0
 
 FLAGS = (
     Flag("each", BOOL, False, "keep processing jobs, even after the command fails", guard=None),
@@ -65,7 +67,7 @@ def work(session: Session, queue: Queue[bytes], command: Sequence[str]) -> None:
         if job is None:
             raise CommandError(ERROR, "timed out waiting for a job")
         try:
-            _do(session, job, command, delays=delays)
+            _do(session, queue, job, command, delays=delays)
         except Failed as failure:
             if not is_endless:
                 raise CommandError(failure.code, str(failure)) from None
@@ -74,9 +76,11 @@ def work(session: Session, queue: Queue[bytes], command: Sequence[str]) -> None:
             return
 
 
-def _do(session: Session, job: Job[bytes], command: Sequence[str], *, delays: bool) -> None:
+def _do(
+    session: Session, queue: Queue[bytes], job: Job[bytes], command: Sequence[str], *, delays: bool
+) -> None:
     try:
-        _process(session, job, command)
+        _process(session, queue, job, command)
     except BaseException as error:
         with suppress(ClientError):  # if requeueing fails, the job is redelivered after --ttl
             if isinstance(error, Failed):
@@ -92,12 +96,14 @@ def _do(session: Session, job: Job[bytes], command: Sequence[str], *, delays: bo
         raise Failed(ERROR, "the job finished after this worker's claim on it had expired")
 
 
-def _process(session: Session, job: Job[bytes], command: Sequence[str]) -> None:
+def _process(
+    session: Session, queue: Queue[bytes], job: Job[bytes], command: Sequence[str]
+) -> None:
     """Run the command, or print the job. Raises Failed or BrokenPipeError."""
     pipe = OutputPipe(session.console)
     if command:
         try:
-            _run(command, job)
+            _run(session, queue, job, command)
         except Failed:
             pipe.check_open()  # Without a reader, the command would fail for every job.
             raise
@@ -109,18 +115,48 @@ def _process(session: Session, job: Job[bytes], command: Sequence[str]) -> None:
         pipe.wait_until_read()
 
 
-def _run(command: Sequence[str], job: Job[bytes]) -> None:
+def _run(session: Session, queue: Queue[bytes], job: Job[bytes], command: Sequence[str]) -> None:
     """Run `command` on the job. Raises Failed.
 
     If a signal interrupts the worker, the command and its descendants are terminated before the job
-    is requeued.
+    is requeued. They are also terminated once another worker has started the job.
     """
-    env = {**os.environ, "PETCD_ATTEMPT": str(job.attempts), "PETCD_TOKEN": str(job.token)}
+    env = {**os.environ, "PETCD_ATTEMPT": str(job.attempts)}
+    try:
+        env["PETCD_TOKEN"] = str(job.token)
+    except FailedPrecondition as error:  # A command that needs no token can still do the job.
+        env.pop("PETCD_TOKEN", None)
+        session.console.error_line(f"Warning: PETCD_TOKEN is not set: {error}")
     env["PETCD_RUN_ID"] = run_id = os.urandom(8).hex()
     with subprocess.Popen(command, stdin=subprocess.PIPE, env=env) as process:
         try:
-            process.communicate(job.value)
+            stdin: bytes | None = job.value
+            while not _communicate(process, stdin):
+                stdin = None  # `communicate` remembers what it has yet to write.
+                if _is_superseded(queue, job):
+                    raise Failed(ERROR, "the claim on the job is lost; the command was terminated")
         except BaseException:
             terminate_tree(process, f"PETCD_RUN_ID={run_id}")
             raise
     check_exit(process.returncode)
+
+
+def _communicate(process: subprocess.Popen[bytes], stdin: bytes | None) -> bool:
+    """Write `stdin`, and return whether the process has exited within CLAIM_CHECK_S."""
+    try:
+        process.communicate(stdin, CLAIM_CHECK_S)
+    except subprocess.TimeoutExpired:
+        return False
+    return True
+
+
+def _is_superseded(queue: Queue[bytes], job: Job[bytes]) -> bool:
+    """Return whether the job is known to have been started again or deleted.
+
+    A lost claim alone is no reason to stop, because the result counts until then.
+    """
+    if job.lost:
+        with suppress(ClientError):
+            stored = queue.get(job.id)
+            return stored is None or stored.pair.revision != job.pair.revision
+    return False

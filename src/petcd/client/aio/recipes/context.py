@@ -50,7 +50,7 @@ class Shared:
         self.key_counts: dict[bytes, tuple[int, int]] = {}
         """The bounds that `KeyCount` remembers, by prefix."""
         self.highest_token = 0
-        """The highest fencing token of a lock or a leadership that the client has held."""
+        """The highest fencing token of a lock, a leadership or a job that the client has held."""
         self.take_unimplemented_until = -inf
         """Until when queues assume that the member lacks the Claims service."""
 

@@ -16,6 +16,7 @@ from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.recipes import job_keys
 from petcd.client.aio.recipes.claims import Claims
 from petcd.client.aio.recipes.outcomes import Delivery, Retry
+from petcd.client.aio.recipes.ownership import checked_token
 from petcd.client.aio.recipes.waiting import Wait, WaitOver
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.forks import Owner
@@ -56,10 +57,11 @@ class Job[V]:
         pair: KeyValue[V],
         policy: RetryPolicy,
         last_error: str | None,
+        *,
+        token_floor: int,
     ) -> None:
         self.last_error = last_error
-        self.token = pair.revision
-        """A fencing token that increases each time the job is delivered."""
+        self._token_floor = token_floor
         self.attempts = job_keys.deliveries(pair)
         self.pair = pair
         self._claims = claims
@@ -88,6 +90,16 @@ class Job[V]:
         If the claim has survived an outage, the worker resumes it, and this is `False` again.
         """
         return self._lease.lost
+
+    @property
+    def token(self) -> int:
+        """A fencing token that increases each time the job is delivered.
+
+        Raises:
+            FailedPrecondition: The token is not above one that this client had earlier, as after a
+                restore without a revision bump.
+        """
+        return checked_token(self.pair.revision, self._token_floor, self.pair.key)
 
     @property
     def guard(self) -> Comparison:

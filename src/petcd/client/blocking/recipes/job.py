@@ -15,6 +15,7 @@ from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes import job_keys
 from petcd.client.blocking.recipes.claims import Claims
 from petcd.client.blocking.recipes.outcomes import Delivery, Retry
+from petcd.client.blocking.recipes.ownership import checked_token
 from petcd.client.blocking.recipes.waiting import Wait, WaitOver
 from petcd.client.durations import Duration, to_seconds
 from petcd.client.forks import Owner
@@ -55,10 +56,11 @@ class Job[V]:
         pair: KeyValue[V],
         policy: RetryPolicy,
         last_error: str | None,
+        *,
+        token_floor: int,
     ) -> None:
         self.last_error = last_error
-        self.token = pair.revision
-        """A fencing token that increases each time the job is delivered."""
+        self._token_floor = token_floor
         self.attempts = job_keys.deliveries(pair)
         self.pair = pair
         self._claims = claims
@@ -87,6 +89,16 @@ class Job[V]:
         If the claim has survived an outage, the worker resumes it, and this is `False` again.
         """
         return self._lease.lost
+
+    @property
+    def token(self) -> int:
+        """A fencing token that increases each time the job is delivered.
+
+        Raises:
+            FailedPrecondition: The token is not above one that this client had earlier, as after a
+                restore without a revision bump.
+        """
+        return checked_token(self.pair.revision, self._token_floor, self.pair.key)
 
     @property
     def guard(self) -> Comparison:

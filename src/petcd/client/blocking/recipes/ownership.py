@@ -21,6 +21,21 @@ WATCH_DELAY_S = 0.2
 for a watch. The watch starts at the key's revision, so the delay hides no deletion."""
 
 
+def checked_token(token: int, floor: int, key: str) -> int:
+    """Return the fencing token of `key`, or raise FailedPrecondition if it is not above `floor`.
+
+    Within one history, a write's revision exceeds every earlier revision. The key excludes other
+    holders in any history, so only the use of the token by other systems fails.
+    """
+    if token <= floor:
+        raise e.FailedPrecondition(
+            f"the fencing token {token} is not above the earlier token {floor}, because the "
+            "cluster's history was replaced; restore with --bump-revision, or reset the services "
+            "that check tokens and create a new client"
+        ).during(f"holding {key!r}")
+    return token
+
+
 class Ownership:
     """A key and its lease, from the moment the key was written at `revision`.
 
@@ -68,18 +83,8 @@ class Ownership:
         return Key(self.key).create_revision == self.token
 
     def fencing_token(self) -> int:
-        """Return `token` for use by other systems. Raises FailedPrecondition.
-
-        Within one history, a new key's revision exceeds every earlier revision. The key excludes
-        other holders in any history, so only this use of the token fails.
-        """
-        if self.token <= self._token_floor:
-            raise e.FailedPrecondition(
-                f"the fencing token {self.token} is not above the earlier token "
-                f"{self._token_floor}, because the cluster's history was replaced; restore with "
-                "--bump-revision, or reset the services that check tokens and create a new client"
-            ).during(f"holding {self.key!r}")
-        return self.token
+        """Return `token` for use by other systems. Raises FailedPrecondition."""
+        return checked_token(self.token, self._token_floor, self.key)
 
     def watch(self, delay_s: float = WATCH_DELAY_S) -> None:
         """Watch the key in the background, starting after `delay_s`."""

@@ -371,11 +371,12 @@ class Queue[V](Stateful):
         after = self._idle.revision
         wait_s = max(min(WAIT_MAX_S, wait.until - self._context.io.now()), 0) if after else 0
         while True:
+            token_floor = self._context.shared.highest_token
             found = self._claimer.claim(Pull(wait, sent, until, wait_s, after), self._signals)
             if wait_s > 0:  # The member's wait does not count against the client's timeout.
                 wait_s, until = 0, wait.attempt_deadline()
             if isinstance(found, Delivery):
-                job = self._job(found, until)
+                job = self._job(found, token_floor, until)
                 if job.attempts <= self._policy.attempts:
                     return job
                 self._dead_letter(job, until)
@@ -396,13 +397,15 @@ class Queue[V](Stateful):
         """Add jobs, because none was free at the revision `searched`. Return whether any may be."""
         return False
 
-    def _job(self, delivery: Delivery, until: float) -> Job[V]:
+    def _job(self, delivery: Delivery, token_floor: int, until: float) -> Job[V]:
         context, pair, text = self._context, delivery.pair, None
         if job_keys.deliveries(pair) > 1 or "~" in self._keys.place(pair.key):
             error = context.send(kv.get(context.raw, self._keys.error(pair.key)), until)
             text = None if error is None else to_text(error.raw_value)
         delivery.has_error = text is not None
-        return Job(self._held, delivery, context.with_codec(pair), self._policy, text)
+        context.shared.highest_token = max(context.shared.highest_token, pair.revision)
+        decoded = context.with_codec(pair)
+        return Job(self._held, delivery, decoded, self._policy, text, token_floor=token_floor)
 
     def _watches(self, revision: int) -> list[Watch[Event[V]]]:
         """Return the watches for new jobs and released claims."""
