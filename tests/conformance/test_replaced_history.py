@@ -9,12 +9,16 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
 import petcd
+from petcd.cli.ctl2.watch import events
+from petcd.client.v2.cluster import Cluster, Settings
+from petcd.client.v2.errors import Refused
+from petcd.client.v2.keys import Keys
 from petcd.errors import Compacted, FailedPrecondition
 from testkit.polling import wait_until
 from testkit.servers import Server
@@ -125,6 +129,41 @@ def test_a_restore_is_noticed(server, client, stack, petcd_client, tmp_path, tok
         assert process.wait(TIMEOUT_S) and "a restore" in log.read_text()
 
 
+def test_the_token_of_a_job_does_not_fall(server, client, tmp_path) -> None:
+    client.queue("jobs").push("job")
+    client.maintenance.snapshot(tmp_path / "db")
+    for _ in range(10):
+        client["/padding"] = ""
+    with closing(client.queue("jobs")) as queue, queue.pull(TIMEOUT_S) as job:
+        old_token = job.token
+    restore(server, tmp_path / "db", SAME_TOKEN)
+    assert "/padding" not in client
+    job = client.queue("jobs").pull(TIMEOUT_S)
+    with pytest.raises(FailedPrecondition, match=f"the earlier token {old_token}"):
+        _ = job.token
+    assert job.done()
+
+
+def test_a_v2_watch_stops_at_a_restore(start_server, stack, tmp_path) -> None:
+    server = start_server("petcd")
+    client = stack.enter_context(petcd.Client(f"127.0.0.1:{server.port}", timeout=TIMEOUT_S))
+    client.maintenance.snapshot(tmp_path / "db")
+    keys = [Keys(Cluster([f"http://127.0.0.1:{server.port}"], Settings())) for _ in range(2)]
+    for each in keys:
+        stack.callback(each._cluster.close)
+    behind, renamed = watches = [events(each, "/a", 1, False) for each in keys]
+    client["/a"] = "lost"
+    assert [next(watch).node.value for watch in watches] == ["lost", "lost"]
+    restore(server, tmp_path / "db", SAME_TOKEN)
+    with pytest.raises(Refused, match="history was replaced"):
+        next(behind)
+    restore(server, tmp_path / "db", "restored")
+    assert "/a" not in client
+    client["/a"], client["/a"] = "skipped", "other"
+    with pytest.raises(Refused, match="history was replaced"):
+        next(renamed)
+
+
 def test_a_mirror_stops_at_a_restored_destination(
     server, client, stack, petcd_client, tmp_path
 ) -> None:
@@ -156,3 +195,27 @@ def test_a_restart_and_a_compaction_are_no_restore(server, client) -> None:
         if value == "compacted":
             client.compact(revision)
         assert [watch.next(TIMEOUT_S).value for watch in watches] == [value] * len(watches)
+
+
+def test_the_check_needs_only_the_permission_of_the_watch(server, client, stack) -> None:
+    client["/a"] = "first"
+    for words in (
+        "user add root:secret",
+        "user grant-role root root",
+        "role add reader",
+        "role grant-permission reader read /a",
+        "user add ann:secret",
+        "user grant-role ann reader",
+        "auth enable",
+    ):
+        command = [*program("etcd"), f"--endpoints={client.endpoints[0]}", *words.split()]
+        subprocess.run(command, check=True, capture_output=True)
+    root, ann = (
+        stack.enter_context(petcd.Client(client.endpoints, user=user, password="secret"))
+        for user in ("root", "ann")
+    )
+    watch = ann.watch("/a")
+    for value in ("second", "third"):
+        watch._feed.watcher.close()
+        root["/a"] = value
+        assert watch.next(TIMEOUT_S).value == value

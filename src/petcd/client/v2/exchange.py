@@ -7,7 +7,7 @@ messages as Go's HTTP client.
 
 import contextlib
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 lazy import socket
 
 from petcd.base.durations import SIGNAL_WAIT_S_MAX, SOCKET_WAIT_S_MAX
@@ -20,9 +20,12 @@ RECEIVE_BYTES = 64 * 1024
 
 
 class Request:
-    """An HTTP request. `target` is the path and query; `body` is None if there is no body."""
+    """An HTTP request. `target` is the path and query; `body` is None if there is no body.
 
-    __slots__ = ("body", "headers", "method", "target")
+    `on_head` is called with the response as soon as its headers have arrived, without its body.
+    """
+
+    __slots__ = ("body", "headers", "method", "on_head", "target")
 
     def __init__(
         self, method: str, target: str, body: str | None = None, content_type: str = ""
@@ -31,6 +34,7 @@ class Request:
         self.target = target
         self.body = body
         self.headers = {"Content-Type": content_type} if content_type else {}
+        self.on_head: Callable[[Response], None] | None = None
 
 
 class Response:
@@ -80,7 +84,7 @@ class HttpConnection:
         reader = ResponseReader(bodiless=request.method == "HEAD")
         try:
             self._send(_encoded(request, host), head_until)
-            body = self._read(reader, head_until, until)
+            body = self._read(reader, request, head_until, until)
         except OSError as error:
             self.close()
             raise self._failure(error) from None
@@ -91,13 +95,18 @@ class HttpConnection:
         assert head is not None
         if reader.surplus or not head.keep_alive:
             self.close()
-        fields = {name.decode("latin-1"): value.decode("latin-1") for name, value in head.headers}
-        return Response(head.status, fields, body)
+        return _response(reader, body)
 
-    def _read(self, reader: ResponseReader, head_until: float | None, until: float | None) -> bytes:
+    def _read(
+        self,
+        reader: ResponseReader,
+        request: Request,
+        head_until: float | None,
+        until: float | None,
+    ) -> bytes:
         """Read a response and return its body. Afterwards, the caller can get the status and
         headers from `reader`."""
-        pieces = []
+        pieces, on_head = [], request.on_head
         while not reader.done:
             data = self._receive(head_until if reader.head is None else until)
             self._first_bytes = self._first_bytes or data
@@ -109,6 +118,9 @@ class HttpConnection:
             except MalformedResponse as error:
                 why = self._malformed_message(error, reader) if data else self._eof_message()
                 raise EndpointFailure(why) from None
+            if on_head is not None and reader.head is not None:
+                on_head(_response(reader, b""))
+                on_head = None
         return b"".join(pieces)
 
     def _eof_message(self) -> str:
@@ -155,6 +167,13 @@ class HttpConnection:
             except TimeoutError as error:
                 if error.errno:  # The kernel has closed the connection.
                     raise TimeUp from None
+
+
+def _response(reader: ResponseReader, body: bytes) -> Response:
+    head = reader.head
+    assert head is not None
+    fields = {name.decode("latin-1"): value.decode("latin-1") for name, value in head.headers}
+    return Response(head.status, fields, body)
 
 
 def _encoded(request: Request, host: str) -> bytes:

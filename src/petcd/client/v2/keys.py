@@ -1,5 +1,7 @@
 """The v2 keys API: requests to `/v2/keys`, and the nodes in their responses."""
 
+from collections.abc import Callable
+
 from petcd.base.go_text.json_strings import json_string
 from petcd.base.go_text.numbers import is_digits
 from petcd.client.v2.cluster import Cluster, json_object
@@ -164,12 +166,18 @@ class Keys:
         )
 
     def next_event(
-        self, key: str, wait_index: int, recursive: bool, until: float | None = None
+        self,
+        key: str,
+        wait_index: int,
+        recursive: bool,
+        until: float | None = None,
+        on_head: Callable[[Response], None] | None = None,
     ) -> Event:
         """Wait for the first event on `key` whose index is `wait_index` or higher.
 
         If `wait_index` is 0, wait for the next change from now on. In petcd, an index can have
-        several events. After one of them, the next index yields the others first.
+        several events. After one of them, the next index yields the others first. `on_head` sees
+        the headers of each poll before the wait.
         """
         query = {"wait": "true", "waitIndex": str(wait_index), "recursive": _flag(recursive)}
         index, count = self._seen.get(key, (0, 0))
@@ -178,6 +186,7 @@ class Keys:
         def request(url: Url) -> Request:
             poll = _of(url, "GET", key, query)
             poll.headers["X-Petcd-Events-Seen"] = str(count)  # etcd ignores it.
+            poll.on_head = on_head
             return poll
 
         while not (response := self._cluster.ask(request, until, long_poll=True)).body:
