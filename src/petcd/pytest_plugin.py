@@ -18,17 +18,21 @@ other plugins. Until a test uses a fixture, the module therefore imports neither
 the rest of petcd, and declares no async fixture. PYTEST_DONT_REWRITE
 """
 
+# pytest reads every name and fixture signature here, which would resolve a `lazy import`.
+from __future__ import annotations
+
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from types import ModuleType
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
-lazy from petcd.client.aio.client import AsyncClient
-lazy from petcd.client.blocking.client import Client
-lazy from petcd.embedded.server import Server
+if TYPE_CHECKING:
+    from petcd.client.aio.client import AsyncClient
+    from petcd.client.blocking.client import Client
+    from petcd.embedded.server import Server
 
 _MARK = "petcd(**options): options of petcd.Server for the server of this test"
 
@@ -80,6 +84,8 @@ class _Servers:
         return started
 
     def _make(self, options: dict[str, Any]) -> Server:
+        from petcd.embedded.server import Server
+
         server = Server(**options)
         if self._program is None:
             return server
@@ -173,6 +179,7 @@ def petcd_async_client(request: pytest.FixtureRequest) -> AsyncClient[str]:
             await petcd_async_client.put("greeting", "hello")
         ```
     """
+    from petcd.client.aio.client import AsyncClient
     from petcd.client.settings import Tls
 
     server = _server_of(request)
