@@ -74,6 +74,7 @@ _TIMINGS = {
 _SHORT_LOG = "snapshot_count=10,snapshot_catchup_entries=2"
 _LONG_LOG = "snapshot_count=300,snapshot_catchup_entries=300"
 _SMALL_APPENDS = f"{_LONG_LOG},replica.MESSAGE_BYTES_MAX=1"
+_WAITING_LANES = "proposal_queue.GUARANTEED_BYTES=3000,proposal_queue.WINDOW_BYTES_MAX=5000"
 SUITES = {
     "cluster": Suite(
         "sim.cluster_suite",
@@ -182,7 +183,7 @@ SUITES = {
     "failover": Suite(
         "sim.failover",
         "while a quorum lives, every kind of request succeeds at a healthy member, and in order",
-        ci=seeds(6),
+        ci=(*seeds(4), *seeds(2, 5, bounds=_WAITING_LANES)),
         options=("bounds",),
     ),
     "bursts": Suite(
