@@ -15,6 +15,7 @@ from collections import deque
 from random import Random
 
 from petcd.core.cluster.membership import CLUSTER, CLUSTER_VERSION_KEY
+from petcd.core.mvcc.authors import is_block
 from petcd.core.mvcc.hashing import HashKV
 from petcd.core.mvcc.loading import SCHEDULED_COMPACT
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, parse_row_key
@@ -182,6 +183,9 @@ def _compare(replayed: State, stored: State, base: Base) -> None:
                 raise InvariantViolation(INVARIANT, f"row {key!r} of {name!r} at {base.moment}")
     if replayed[META_BUCKET].get(SCHEDULED_COMPACT) != stored[META_BUCKET].get(SCHEDULED_COMPACT):
         raise InvariantViolation(INVARIANT, f"the compact revision at {base.moment}")
+    for key, runs in stored[META_BUCKET].items():
+        if is_block(META_BUCKET, key) and replayed[META_BUCKET].get(key) != runs:
+            raise InvariantViolation(INVARIANT, f"the authors {key!r} at {base.moment}")
     if replayed[CLUSTER].get(CLUSTER_VERSION_KEY) != stored[CLUSTER].get(CLUSTER_VERSION_KEY):
         raise InvariantViolation(INVARIANT, f"the cluster version at {base.moment}")
 

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from random import Random
 
 from petcd.core.member import Member
+from petcd.core.mvcc.authors import author_of
 from petcd.storage.errors import BackendCorrupt
 from sim.admin import NUMBER as ADMIN
 from sim.admin import Admin
@@ -348,6 +349,7 @@ class Simulation(SimulationState):
         if not self.features.has("old-leaders"):  # etcd's leaders keep no order.
             check_order(self.history)
         self._compare_buckets()
+        self._compare_authors()
         for slot in self.slots:
             self._data_sizes.observe(slot.number, slot.disk.store)
 
@@ -360,6 +362,15 @@ class Simulation(SimulationState):
                 rows.append(list(slot.engine.opened.backend.scan(bucket, b"", None)))
             if any(other != rows[0] for other in rows):
                 raise Failed(f"bucket {bucket.decode()} differs: {rows}")
+
+    def _compare_authors(self) -> None:
+        """Check that all members know the same time and user of each revision in the history."""
+        engines = [slot.engine for slot in self.slots if slot.engine is not None]
+        first = max(1, *(engine.member.store.compact_revision for engine in engines)) + 1
+        for revision in range(first, min(engine.member.store.revision for engine in engines) + 1):
+            found = {author_of(engine.opened.backend, revision) for engine in engines}
+            if len(found) > 1 or found == {(0, None)}:
+                raise Failed(f"the authors of revision {revision} are {found}")
 
     def _all_clients(self) -> list[Client | LeaseHolder | LeaseVolleys]:
         others = (self.quota_operator, self.auth_admin, self.old_credentials)

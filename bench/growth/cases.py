@@ -263,6 +263,7 @@ REQUESTS: dict[str, Run] = {
     "Health Watch": lambda m: m.app.first_response("Health/Watch"),
     **{BY_NAME[method].name: rpc(method) for method in WITHOUT_ARGUMENTS},
     "Usage small prefix": rpc("Usage/Usage", prefix=QUIET),
+    "Changes small prefix": rpc("History/Changes", **prefix(QUIET), limit=1),
     "Snapshot": lambda m: m.root.call("Maintenance/Snapshot"),
     "MoveLeader": move_leader_to_itself,
     "Downgrade": validate_downgrade,

@@ -30,6 +30,7 @@ Attributes = Mapping[str, str]
 LOCAL: Attributes = {
     "Applier": "now_s _who _decoded _decoded_bytes step_work",
     "AlarmStore": "changes",
+    "AuthorRuns": "_recorded _who",
     "AuthStore": "revocations tokens",
     "KeySpace": "counts watchers retained step_work",
     "Lessor": "granted_total revoked_total renewed_total ttl_counts ttl_sum_s unfinished _renewals"

@@ -5,6 +5,7 @@ from typing import Any, NamedTuple
 
 from petcd.base.steps import STEP_ITEMS
 from petcd.wire import auth, console, election, kv, lease, lock, take, watch
+from petcd.wire.history import ChangesRequest
 from sim.check import history as h
 from sim.check.user_model import NEEDS_ROOT, ROOT, Need, needs_of
 from sim.check.user_records import READ, WRITE
@@ -72,6 +73,7 @@ def range_cases(key: bytes, end: bytes) -> Iterator[Case]:
     for read in (
         Rpc("Watch/Watch", watch.WatchRequest(create_request=watch.WatchCreateRequest(**keys))),
         Rpc("KV/RangeStream", kv.RangeRequest(**keys)),
+        Rpc("History/Changes", ChangesRequest(**keys)),
         Rpc("Console/Children", console.ChildrenRequest(**keys)),
         Rpc("Console/Search", console.SearchRequest(text=b"k", **keys)),
     ):

@@ -61,7 +61,7 @@ lazy from petcd.client.blocking.recipes.topic import Group, Message, Topic
 lazy from petcd.client.blocking.watches import Watch
 lazy from petcd.client.codecs import BYTES, JSON, TEXT, Codec
 lazy from petcd.client.job_reports import JobCounts, JobInfo, JobWorker, QueueInfo
-lazy from petcd.client.results import Event, KeyValue
+lazy from petcd.client.results import Change, Event, KeyValue
 lazy from petcd.client.settings import Tls
 lazy from petcd.client.transactions import Delete, Get, Key, Put, Txn
 lazy from petcd.embedded.async_server import AsyncClock, AsyncServer
@@ -102,6 +102,7 @@ __all__ = [
     "Balancer",
     "Barrier",
     "Cache",
+    "Change",
     "Client",
     "Clock",
     "Codec",

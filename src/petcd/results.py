@@ -11,6 +11,7 @@ from petcd.client.reports import (
     Status,
 )
 from petcd.client.results import (
+    Change,
     Child,
     Children,
     DeleteResult,
@@ -23,6 +24,7 @@ from petcd.client.results import (
 
 __all__ = [
     "Alarm",
+    "Change",
     "Child",
     "Children",
     "ConnectionState",

@@ -188,6 +188,7 @@ def test_a_deleted_key_is_found_and_restored_from_its_history(
     page.click("gone", ".row")
     page.see(f"Deleted at revision {first + 3}", ".past")
     page.see("second", ".past summary")
+    page.see(", no user", ".past summary .author")
     page.click("Older")
     page.click(str(first), "summary")
     page.click("Load this value into the editor")

@@ -82,6 +82,7 @@ ROOT = Group(
         ),
         "Key": (
             Entry("tree", "Show keys as a tree, with key counts", _KEYS + "tree:TREE"),
+            Entry("history", "Show who changed keys, and when", _KEYS + "history:HISTORY"),
             Entry("dump", "Export keys as JSON Lines", _KEYS + "dump:DUMP"),
             Entry(
                 "load", "Import keys from a dump or from etcdctl's JSON output", _KEYS + "load:LOAD"

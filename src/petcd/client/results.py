@@ -5,6 +5,7 @@
 
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, Literal, overload
+lazy from datetime import datetime
 
 from petcd.client.codecs import Codec, to_text
 from petcd.client.errors import BadValue
@@ -318,3 +319,28 @@ class Event[V](_Outcome):
     def revision(self) -> int:
         """The revision of the change. All events of one transaction have the same revision."""
         return self.kv.revision
+
+
+class Change[V](Event[V]):
+    """A past put or delete of a key, as `client.history` lists it. It is an `Event`.
+
+    Attributes:
+        time (datetime | None): When the write was made, by the clock of the member that received
+            it. `None` if unknown.
+        user (str | None): Who made the write. `""` if authentication was disabled, or if a lease
+            expired. `None` if unknown.
+    """
+
+    __slots__ = ("kind", "kv", "previous", "time", "user")  # `_Outcome` reads only these.
+
+    def __init__(
+        self,
+        kv: KeyValue[V],
+        previous: KeyValue[V] | None,
+        *,
+        time: datetime | None,
+        user: str | None,
+    ) -> None:
+        super().__init__("put" if kv.version else "delete", kv, previous)
+        self.time: Final = time
+        self.user: Final = user

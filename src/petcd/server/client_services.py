@@ -33,6 +33,7 @@ from petcd.api.v3.auth import AuthService
 from petcd.api.v3.cluster import ClusterService
 from petcd.api.v3.election import ElectionService
 from petcd.api.v3.health import HealthService
+from petcd.api.v3.history import HistoryService
 from petcd.api.v3.kv import KvService
 from petcd.api.v3.lease import LeaseService
 from petcd.api.v3.lock import LockService
@@ -152,7 +153,7 @@ class ClientServices:
     def _v3(self, watches: WatchService, observations: Observations) -> Router:
         router = Router()
         services = (KvService, LeaseService, ClusterService, MaintenanceService, LoginService)
-        for service in (*services, AuthService, HealthService):
+        for service in (*services, AuthService, HealthService, HistoryService):
             service(self._engine.runtime).register(router)
         watches.register(router)
         self._takes.register(router)
@@ -192,6 +193,7 @@ class ClientServices:
         start_sampling(samples, self._engine, self._network.counters, self.router, self._loop)
         router, lookups = Router(), Lookups(host)
         router.serve(rpcs.USAGE, Usage=self._storage.handler)
+        HistoryService(host).register(router)
         router.serve(rpcs.CONSOLE, Top=self.top.handler, Doctor=doctor.handle)
         serve_unary(
             router,

@@ -11,6 +11,7 @@ member list, the alarms and the member's position in the Raft log.
 from typing import Final
 
 from petcd.base.buckets import RowRun
+from petcd.core.mvcc.authors import AUTHORS
 
 _KEY: Final = b"key"
 _META: Final = b"meta"
@@ -83,7 +84,7 @@ class Journal:
 
 def _is_recorded(bucket: bytes, key: bytes) -> bool:
     if bucket == _META:
-        return key == _COMPACT_REVISION
+        return key == _COMPACT_REVISION or key.startswith(AUTHORS)
     if bucket == _CLUSTER:
         return key == _CLUSTER_VERSION
     return bucket == _V2 or bucket in STATE_BUCKETS

@@ -19,6 +19,7 @@ from petcd.wire import (
     doctor,
     election,
     health,
+    history,
     kv,
     lease,
     lock,
@@ -291,6 +292,11 @@ CLAIMS: Final = _service(
         UNARY, WRITE, BY_KEY, LIMITED, PREFIXED, CHANGES, VOTER, BLOCKS, []),
     Now=(take.NowRequest, take.NowResponse,
         UNARY, READ, USER, LIMITED, GLOBAL, UNAUDITED, VOTER, NORMAL, []),
+)  # fmt: skip
+HISTORY: Final = _service(
+    "petcd.History",
+    Changes=(history.ChangesRequest, history.ChangesResponse,
+        UNARY, READ, BY_KEY, LIMITED, PREFIXED, AUDITED, VOTER, NORMAL, ["/console/api/changes"]),
 )  # fmt: skip
 HEALTH: Final = _service(
     "grpc.health.v1.Health",

@@ -50,6 +50,7 @@ SERVICES = {
     "health": b"/grpc.health.v1.Health/",
     "Usage": b"/petcd.Usage/",
     "Console": b"/petcd.Console/",
+    "History": b"/petcd.History/",
     "Claims": b"/petcd.Claims/",
     "Lock": b"/v3lockpb.Lock/",
     "Election": b"/v3electionpb.Election/",

@@ -36,6 +36,7 @@ from petcd.wire import console, kv, lease, routes
 from petcd.wire.codec import Message
 from petcd.wire.doctor import DoctorRequest
 from petcd.wire.election import LeaderRequest
+from petcd.wire.history import ChangesRequest
 from petcd.wire.lock import LockRequest
 from petcd.wire.maintenance import MoveLeaderRequest
 from petcd.wire.rpcs import RPCS, json_routes
@@ -107,6 +108,7 @@ ON_THE_STORE: dict[str, Callable[[], list[Message]]] = {
     "Observe": lambda: [LeaderRequest(name=b"/k")],
     "Lock": lambda: [LockRequest(name=b"/k", lease=1 << 40)],
     "Take": takes,
+    "Changes": lambda: [ChangesRequest(**ALL), ChangesRequest(key=b"/d/", range_end=b"/d0")],
 }
 # The generated requests already do the most work that these RPCs can do.
 GENERATED_ONLY = """
@@ -129,6 +131,7 @@ CONSOLE: dict[str, type[Message]] = {
     "/console/api/move-leader": MoveLeaderRequest,
     "/console/api/doctor": DoctorRequest,
     "/console/api/usage": UsageRequest,
+    "/console/api/changes": ChangesRequest,
     "/console/api/top": TopRequest,
     "/console/api/audit-log": console.AuditLogRequest,
 }

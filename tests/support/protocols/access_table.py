@@ -28,6 +28,7 @@ from petcd.wire.console import (
 )
 from petcd.wire.doctor import DoctorRequest
 from petcd.wire.health import HealthCheckRequest, HealthListRequest
+from petcd.wire.history import ChangesRequest
 from petcd.wire.kv import (
     CompactionRequest,
     Compare,
@@ -188,6 +189,8 @@ OTHERS = (
         *(ONLY_ROOT, "invalid downgrade target version"),
     ),
     Row("Maintenance/Snapshot", m.SnapshotRequest(), ONLY_ROOT),
+    Row("History/Changes", ChangesRequest(key=b"w/", range_end=b"w0"), READERS),
+    Row("History/Changes", ChangesRequest(key=b"w/", range_end=BEHIND), ONLY_ROOT),
     Row("Claims/Now", NowRequest(), USERS),
     Row("Claims/Take", take(), READERS),
     Row("Claims/Take", take(lease=5), ONLY_ROOT),
@@ -271,6 +274,7 @@ CONSOLE = (
 )
 # By path of the JSON gateway: the rows of a method hold for its paths, too.
 JSON_PATHS = {"/console/api/usage": "Usage/Usage", "/console/api/top": "Usage/Top"}
+JSON_PATHS["/console/api/changes"] = "History/Changes"
 JSON_PATHS |= {
     path: rpc.path.decode().rpartition(".")[2] for path, rpc in json_routes(PREFIX).items()
 } | {

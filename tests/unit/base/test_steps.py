@@ -37,7 +37,7 @@ from petcd.core.member.v2.access import V2Access
 from petcd.core.member.v2.nodes import Node
 from petcd.core.member.v2.view import V2View
 from petcd.core.member.v2.watch import V2Watchers
-from petcd.core.mvcc import row_sums
+from petcd.core.mvcc import authors, row_sums
 from petcd.core.mvcc.index import _fill_steps
 from petcd.core.mvcc.sorted_keys import SortedKeys
 from petcd.core.mvcc.store import Store
@@ -51,6 +51,7 @@ from petcd.storage.wal.preallocation import SpareSegment
 from petcd.wire.auth import AuthRoleGrantPermissionRequest, AuthUserAddRequest, Permission
 from petcd.wire.console import ChildrenRequest, SearchRequest
 from petcd.wire.fast.hot import range_response
+from petcd.wire.history import ChangesRequest
 from petcd.wire.kv import (
     DeleteRangeRequest,
     PutRequest,
@@ -345,6 +346,11 @@ def compacting(world: World) -> Iterator[object]:
     return while_true(world.store.compact_step)
 
 
+def compacting_authors(world: World) -> Iterator[object]:
+    authors.record(world.backend, 2, world.store.revision, authors.encode_author(1, "ann"))
+    return compacting(world)
+
+
 def compacting_after_many_blocks(world: World) -> Iterator[object]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(row_sums, "BLOCK_ROWS", 2)
@@ -523,6 +529,8 @@ WORK: dict[str, Work] = {
     "listing by API 2": listing(recursive=False),
     "recursive listing by API 2": listing(recursive=True),
     "compaction": compacting,
+    "compaction of authors": compacting_authors,
+    "history": lambda world: world.store.changes_steps(ChangesRequest(**EVERYTHING)),
     "second compaction": compacting_after_many_blocks,
     "compaction of what is deleted": compacting_what_is_deleted,
     "dropping notes of API 2": dropping_notes,

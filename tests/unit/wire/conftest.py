@@ -36,6 +36,7 @@ PACKAGES = {
     "health": "grpc.health.v1",
     "lock": "v3lockpb",
     "take": "petcd",
+    "history": "petcd",
     "election": "v3electionpb",
     "membership": "membershippb",
     "raftpb": "raftpb",

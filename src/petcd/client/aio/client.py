@@ -33,6 +33,7 @@ from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
 from petcd.client.requests.watches import events, reset, watch_message
 from petcd.client.results import (
+    Change,
     Children,
     DeleteResult,
     Event,
@@ -55,6 +56,7 @@ from petcd.client.transactions import (
 )
 lazy from petcd.client.aio.administration import AllLeases, Maintenance, Members, Roles, Users
 lazy from petcd.client.aio.recipes.context import RecipeContext
+lazy from petcd.client.requests.history import HistoryPages
 
 Text = str | bytes
 TIMEOUT_S = 5.0
@@ -456,6 +458,37 @@ class AsyncClient[V](Items[V], Recipes[V]):
             scan.received(page)
             for each in page:
                 yield each
+
+    async def history(
+        self,
+        key: Text | None = None,
+        *,
+        prefix: Text | None = None,
+        limit: int | None = None,
+        timeout: Duration | None = None,
+    ) -> list[Change[V]]:
+        """List the past changes of a key or a prefix, with the time and the user of each.
+
+        The list reaches back to the last compaction. It also has the last earlier write of each key
+        that existed then.
+
+        Args:
+            key: The key whose changes to list.
+            prefix: Select all keys that start with this prefix. `""` selects all keys.
+            limit: List only the changes of this many revisions.
+            timeout: Time limit for each page, in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The changes, newest first. The changes of one revision are in key order.
+
+        Raises:
+            Unimplemented: The member is etcd, or petcd before 0.8.0.
+            TypeError: The keys are not selected in exactly one way.
+        """
+        pages = HistoryPages(self._view, key, prefix, limit)
+        while pages.call is not None:
+            pages.received(await self._calls.send(pages.call, timeout))
+        return pages.changes()
 
     async def children(
         self,

@@ -42,6 +42,7 @@ from petcd.core.auth.store import Login
 from petcd.core.cluster import MemberInfo, Membership
 from petcd.core.lease import LeaseError, LeaseNotFound, Lessor
 from petcd.core.member.alarms import AlarmStore
+from petcd.core.member.author_runs import AuthorRuns
 from petcd.core.member.bare_requests import apply_bare_request
 from petcd.core.member.errors import ClusterCorrupt, NoSpace, NotSupported
 from petcd.core.member.membership_changes import publish_member, set_cluster_version, set_downgrade
@@ -157,6 +158,7 @@ class Applier:
         self.access = AccessRules(users, lessor.keys_from)
         self.v2 = V2View(store, lessor, backend)
         self.v2_access = V2Access(users, self.v2)
+        self.authors = AuthorRuns(store, backend)
         self.now_s = 0.0
         self.is_unfinished = False  # Whether an entry is partly applied.
         # Called with an entry's index and payload before the entry changes anything.
@@ -213,6 +215,7 @@ class Applier:
                 self._who = None
         except DecodeError:
             return self._bare(Request.decode(data))
+        self.authors.begin_entry(data, self._who, field_number == LEASE_REVOKE, field_number == V2)
         if self.before_entry is not None:
             self.before_entry(index, data)
         if field_number == TXN:

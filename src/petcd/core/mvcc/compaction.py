@@ -46,6 +46,7 @@ from collections.abc import Generator
 
 from petcd.base import steps
 from petcd.base.steps import StepBudget
+from petcd.core.mvcc.authors import AuthorTrimmer
 from petcd.core.mvcc.errors import Compacted, FutureRevision
 from petcd.core.mvcc.hashing import HashKV
 from petcd.core.mvcc.index import Record
@@ -71,8 +72,8 @@ class Compactor:
     """Runs compactions: records their progress, deletes old rows and computes their hashes."""
 
     __slots__ = (
-        "_failure", "_hashes_on", "_rows_max", "_space", "_steps", "_sums", "_trimmed", "finished",
-        "hashes", "rows_dropped",
+        "_authors", "_failure", "_hashes_on", "_rows_max", "_space", "_steps", "_sums", "_trimmed",
+        "finished", "hashes", "rows_dropped",
     )  # fmt: skip
 
     def __init__(self, space: KeySpace, hash_compactions: bool) -> None:
@@ -80,6 +81,7 @@ class Compactor:
         self._hashes_on = hash_compactions
         self._steps: Generator[None] | None = None
         self._sums = RowSums()
+        self._authors = AuthorTrimmer(space.backend)
         self._failure: Exception | None = None
         # The revision of the last finished compaction. A compaction is running while this is below
         # compact_revision.
@@ -187,6 +189,7 @@ class Compactor:
                     if budget.spend(1 + len(dropped)) or self.rows_dropped >= self._rows_max:
                         yield
                 self._trimmed = until
+        yield from self._authors.trim_steps(revision)
 
     def _drop(self, key: bytes, dropped: list[Record]) -> None:
         """Delete the rows of the records that were removed from the key's history."""
@@ -195,6 +198,7 @@ class Compactor:
             row = row_key(main, sub) + TOMBSTONE if is_tombstone else row_key(main, sub)
             delete(KEY_BUCKET, row)
             self._sums.forget(row)
+            self._authors.note_dropped(main)
         if self._space.hidden.revisions:
             self._space.hidden.forget(key, [main for main, _, _ in dropped])
         self.rows_dropped += len(dropped)

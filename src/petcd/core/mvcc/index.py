@@ -214,6 +214,20 @@ class KeyIndex:
             found.append((main, sub, False))
         return found
 
+    def changes_before(self, key: bytes, last: int, sub_end: int, limit: int) -> list[Record]:
+        """Return the key's changes before (last, sub_end): all, or at least the last ``limit``."""
+        found = self.changes_of(key, last, last, SUB_END)
+        found = [record for record in found if record[1] < sub_end]
+        records, packed = self.history.get(key), self.live.get(key)
+        if records is not None:
+            high = _records_until(records, last - 1)
+            found += _unpack_records(records, max(high - limit, 0), high)
+        if packed is not None:
+            main, sub = unpack_revision(packed)
+            if main < last:
+                found.append((main, sub, False))
+        return found
+
     def deleted_at(self, key: bytes, main: int) -> int:
         """Return the revision of the delete that removed the value which ``key`` got at ``main``.
 

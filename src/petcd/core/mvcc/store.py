@@ -51,6 +51,7 @@ from petcd.core.mvcc.errors import (
 from petcd.core.mvcc.hashing import HashJob, HashKV, hash_steps
 from petcd.core.mvcc.history import prev_kv, read_history, read_records, search_steps
 from petcd.core.mvcc.index import Record
+from petcd.core.mvcc.key_changes import changes_steps
 from petcd.core.mvcc.keyspace import Counts, KeySpace, Pin
 from petcd.core.mvcc.lease_book import LeaseBook
 from petcd.core.mvcc.loading import attach_steps, load_steps
@@ -66,6 +67,7 @@ from petcd.core.mvcc.txn_response import (
 )
 from petcd.wire.fast.hot import decode_kv_meta, kv_value
 from petcd.wire.fast.hot_txn import Puts
+from petcd.wire.history import ChangesRequest, ChangesResponse
 from petcd.wire.kv import DeleteRangeRequest, RangeRequest, TxnRequest
 
 
@@ -384,6 +386,10 @@ class Store:
         many changes of ``start_revision``.
         """
         return read_history(self._space, start_revision, start_sub, end_revision, with_prev)
+
+    def changes_steps(self, request: ChangesRequest) -> Generator[None, None, ChangesResponse]:
+        """List a range's past changes with their authors (see `key_changes`)."""
+        return self._while_current(changes_steps(self._space, request))
 
     def history_memory_bytes(self) -> int:
         """Estimate the memory that the index needs for old revisions and deleted keys."""

@@ -4,8 +4,8 @@
     client  k = v  <-- nsk = v    member
 
 The proxy rewrites every message that contains keys: the requests and responses of KV, Watch, Lock,
-Election and Claims. LeaseTimeToLive lists only the keys inside the namespace. An empty key is left
-unchanged, so that the member rejects it with its usual error.
+Election, Claims and History. LeaseTimeToLive lists only the keys inside the namespace. An empty key
+is left unchanged, so that the member rejects it with its usual error.
 
 As in etcd, the methods that are GLOBAL in `wire.rpcs` apply to the whole cluster. The
 proxy rejects all other methods, because they could return keys from outside the namespace.
@@ -23,6 +23,7 @@ from petcd.wire.election import (
     ProclaimRequest,
     ResignRequest,
 )
+from petcd.wire.history import ChangesRequest, ChangesResponse
 from petcd.wire.kv import (
     Compare,
     DeleteRangeRequest,
@@ -75,6 +76,7 @@ class Namespace:
             "Proclaim": Rewriting(self._proclaim, unchanged),
             "Resign": Rewriting(self._resign, unchanged),
             "Take": Rewriting(self._take, self._take_response),
+            "Changes": Rewriting(self._changes, self._changes_response),
         }
         as_is = Rewriting(unchanged, unchanged)
         self.methods = {
@@ -199,6 +201,16 @@ class Namespace:
         response = TakeResponse.decode(message)
         self._strip([response.kv])
         self._strip_txn(response)
+        return response.encode()
+
+    def _changes(self, message: bytes) -> bytes:
+        request = ChangesRequest.decode(message)
+        request.key, request.range_end = self.inner(request.key), self._inner_end(request.range_end)
+        return request.encode()
+
+    def _changes_response(self, message: bytes) -> bytes:
+        response = ChangesResponse.decode(message)
+        self._strip([kv for change in response.changes for kv in (change.kv, change.prev_kv)])
         return response.encode()
 
     # -- watches and leases ----------------------------------------------------------------------

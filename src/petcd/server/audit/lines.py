@@ -290,4 +290,5 @@ DESCRIBED: Final[dict[str, Callable[[Answered], Fields]]] = {
     # Console RPCs, whose requests start with the same fields as a range request.
     "Children": _range,
     "Search": _range,
+    "Changes": _range,
 }

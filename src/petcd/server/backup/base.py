@@ -12,7 +12,8 @@ from collections.abc import Callable, Iterator
 from petcd.base.buckets import Row
 from petcd.core.cluster.membership import CLUSTER, CLUSTER_VERSION_KEY
 from petcd.core.member.v2.notes import BUCKET as V2_BUCKET
-from petcd.core.mvcc.revision import KEY_BUCKET, main_bound
+from petcd.core.mvcc import authors
+from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, main_bound
 from petcd.server.backup.batches import Base
 from petcd.server.backup.continuity import sample_of
 from petcd.server.backup.timing import gap_mark
@@ -69,6 +70,10 @@ def _add_other_buckets(file: SegmentWriter, base: Base, first: int, check: Check
         add_bucket(first, _LEASE_BUCKET)
     for rows in _chunks(file, base, V2_BUCKET, main_bound(first), check):
         file.add_changes([Change(int.from_bytes(key), V2_BUCKET, key, note) for key, note in rows])
+    for rows in _chunks(file, base, META_BUCKET, authors.block_key(first), check):
+        blocks = [row for row in rows if authors.is_block(META_BUCKET, row[0])]
+        if blocks:
+            file.add_changes([Change(last, META_BUCKET, key, runs) for key, runs in blocks])
     for bucket in STATE_BUCKETS:
         file.add_changes([clear(last, bucket)])
         add_bucket(last, bucket)

@@ -16,6 +16,7 @@ from petcd.base.buckets import CHUNK_ROWS, Row
 from petcd.base.steps import take_rows
 from petcd.core.auth.store import AUTH, ENABLED, ROOT, USERS
 from petcd.core.member.meta import META
+from petcd.core.mvcc.authors import is_block
 from petcd.server.start.intact_rows import applied_index_in
 from petcd.server.start.offline_replay import count_entries_after, wal_dir_of
 from petcd.server.start.opening import DataUnusable
@@ -77,6 +78,9 @@ def _exported(file: CorruptFile, remains: Remains) -> Iterator[list[Row]]:
             rows = iter(sorted([(ENABLED, b"\1"), *rows]))
     elif remains.bucket == META:
         rows = (row for row in rows if row[0] not in LOCAL_KEYS)
+        keys = file.remains(KEY)
+        if keys.lost or keys.unknown:  # The restored cluster may use lost revisions again.
+            rows = (row for row in rows if not is_block(META, row[0]))
     elif remains.bucket == KEY:
         last_lost = {key: row for row, kv in remains.lost.items() if (key := _key_in(kv))}
         rows = ((row, kv) for row, kv in rows if row > last_lost.get(_key_in(kv), b""))

@@ -20,6 +20,7 @@ from petcd.base.buckets import Row
 from petcd.base.reasons import SCRATCH_UNWRITABLE
 from petcd.core.cluster.membership import CLUSTER, CLUSTER_VERSION_KEY
 from petcd.core.cluster.versions import save_storage_version
+from petcd.core.mvcc import authors
 from petcd.core.mvcc.loading import FINISHED_COMPACT, SCHEDULED_COMPACT, read_mark
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, ROW_BYTES, main_bound, row_key
 from petcd.storage.backend import BUCKETS
@@ -253,6 +254,11 @@ class State:
         backend = self._backend
         for revision, bucket, key, value in changes:
             is_local = bucket == _ALARM_BUCKET or (bucket == META_BUCKET and key in LOCAL_KEYS)
+            if value is not None and authors.is_block(bucket, key):
+                # A later version of the row can be the first that has the target revision.
+                if runs := authors.until(key, value, self.revision):
+                    backend.put(bucket, key, runs)
+                continue
             if revision > self.revision or is_local or bucket not in BUCKETS:
                 continue
             if value is not None:

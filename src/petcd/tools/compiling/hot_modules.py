@@ -17,14 +17,14 @@ HOT: dict[str, tuple[str, ...]] = {
     "wire": ("varint", "walking", "stepwise", "stamp", "canonical", "outlines"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_txn", "hot_client", "v2hot"),
     "core/auth": ("access", "key_ranges", "permissions", "simple_tokens"),
-    "core/member": ("apply", "member", "meta", "quota"),
+    "core/member": ("apply", "author_runs", "member", "meta", "quota"),
     "core/member/v2": (
         "view", "nodes", "notes", "markers", "paths", "expiry", "stats", "watch", "in_order",
     ),
     "core/mvcc": (
         "revision", "index", "keyspace", "store", "txn", "txn_response", "validation", "range",
         "history", "hashing", "loading", "compaction", "hidden_rows", "sorted_keys", "turnover",
-        "delete", "entry", "key_map", "key_queue", "txn_plan", "walk", "row_sums",
+        "delete", "entry", "key_map", "key_queue", "txn_plan", "walk", "row_sums", "authors",
     ),
     "core/mvcc/watch": ("events", "groups", "hub", "ranges", "stream", "delivery", "output"),
     "core/raft": (

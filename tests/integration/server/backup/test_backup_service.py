@@ -8,11 +8,13 @@ import shutil
 import threading
 import time
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from petcd import Client, Put
 from petcd.cli import petcd_runner
+from petcd.core.mvcc.authors import author_of
 from petcd.errors import OutcomeUnknown
 from petcd.server.backup import capture, continuity, service, stream
 from petcd.server.config.flag_texts import ConfigError
@@ -82,6 +84,13 @@ class Site:
         with open_state(self.directory, Target(**target), None) as state:
             return dict(state.rows(bucket))
 
+    def has_author(self, revision, *, restored_to):
+        rows = self.rows(b"meta", revision=restored_to)
+        found = author_of(SimpleNamespace(get=lambda _, key: rows.get(key)), revision)
+        backend = self.cluster.engine("a").opened.backend
+        assert found in ((0, None), self.cluster.read(lambda: author_of(backend, revision)))
+        return found != (0, None)
+
     def verify(self):
         report = verify(self.directory, None)
         assert not report.problems
@@ -142,6 +151,16 @@ def test_every_revision_has_its_leases_users_and_v2_data(site):
     assert all(stored) and [site.rows(bucket) for bucket in buckets] == stored
 
 
+def test_a_restore_has_the_authors_of_its_revisions_and_of_no_later_one(site):
+    client = site.start()
+    site.wait_for_backup()
+    revisions = [client.put("k", str(n)).revision for n in range(40)]
+    site.wait_for_backup()
+    for target in (revisions[3], revisions[35]):
+        known = [each for each in revisions[::4] if site.has_author(each, restored_to=target)]
+        assert known == [each for each in revisions[::4] if each <= target]
+
+
 def test_a_large_delete_is_restored_whole_and_matches_the_recorded_hash(site, monkeypatch):
     monkeypatch.setattr(capture, "HASH_PAUSE_S_MAX", 0.1)
     client = site.start()
@@ -185,6 +204,7 @@ def test_a_vanished_directory_is_reported_and_not_recreated_and_the_gap_is_fille
     site.wait_for_log("the backup is up to date again")
     assert site.ranges() == [[(first, during + 1)]]
     assert site.restored(revision=during)[0] == {"k": "1"}
+    assert [site.has_author(n, restored_to=during) for n in (during, during + 1)] == [True, False]
     assert not site.rows(b"authUsers")
     site.verify()
 

@@ -1,8 +1,8 @@
 // A key's history, newest first. Each version is found by reading at the revision before the next version.
 // The versions from before a deletion are found the same way, starting at the deletion's revision.
 
-import { get } from "./api.js";
-import { show, size } from "./bytes.js";
+import { call, get } from "./api.js";
+import { show, size, toBase64 } from "./bytes.js";
 import { findDeletions } from "./deletions.js";
 import { showDiff } from "./diff.js";
 import { button, changeButton, fill, h } from "./dom.js";
@@ -18,6 +18,18 @@ const quiet = (text) => h("span", { class: "quiet" }, text);
 export function showHistory(key, current, restore, signal) {
   const view = { key, current, restore, signal };
   return h("div", { class: "past" }, current ? versions(view, current.revision, () => searchButton(view)) : beforeDeletion(view));
+}
+
+/** Render the time and the user of a change. etcd and older members know neither. */
+function author(key, revision) {
+  const place = h("span", { class: "quiet author" });
+  const request = { key: toBase64(key), revision: String(revision), limit: 1, keys_only: true, serializable: true };
+  call("console/api/changes", request, { isBackground: true }).catch(() => ({})).then(({ changes: [found] = [] }) => {
+    const change = found?.kv.mod_revision === String(revision) ? found : {};
+    const time = change.time_ms ? new Date(Number(change.time_ms)).toLocaleString() : t("time unknown");
+    fill(place, `${time}, ${change.is_user_known ? change.user || t("no user") : t("user unknown")}`);
+  });
+  return place;
 }
 
 /** The search makes the server read all of its history, so an existing key starts it only on request. */
@@ -59,7 +71,8 @@ function beforeDeletion(view) {
       const next = h("div", {}, button(t("Older"), () => fill(next, before(created))));
       return deletions[0] < created && next;
     };
-    return [h("h3", {}, t("Deleted at revision {revision}", { revision: revision.toLocaleString() })), versions(view, revision - 1n, earlier)];
+    return [h("h3", {}, t("Deleted at revision {revision}", { revision: revision.toLocaleString() })), h("p", {}, author(view.key, revision)),
+      versions(view, revision - 1n, earlier)];
   };
   const take = (found) => {
     const known = deletions.length;
@@ -81,6 +94,6 @@ function entry({ key, current, restore }, kv) {
     }
   };
   return h("li", {}, h("details", { ontoggle: open },
-    h("summary", {}, h("b", {}, kv.revision.toLocaleString()), quiet(`v${kv.version}, ${size(kv.value.length)}`),
+    h("summary", {}, h("b", {}, kv.revision.toLocaleString()), quiet(`v${kv.version}, ${size(kv.value.length)}`), author(key, kv.revision),
       h("span", { class: "excerpt" }, show(kv.value.slice(0, 80)))), body));
 }
