@@ -71,6 +71,34 @@ def test_jobs_lose_the_default_lease_of_an_earlier_release(server, client, user,
     assert states(client.queue("q")) == expected and not client.queue("q").counts().expired
 
 
+@pytest.mark.parametrize("has_job", [False, True])
+def test_a_group_keeps_the_messages_of_an_earlier_release(server, client, has_job: bool) -> None:
+    week = client.lease(WEEK_TTL, renew=False)
+    if has_job:  # The first pull needs no message.
+        client.put(f"t/groups/g/jobs/005/{1:016x}", "copied", lease=week)
+        client.put(f"t/groups/g/writers/tally/{week.id:x}/timer", "", lease=week)
+        client.put(f"t/groups/g/writers/tally/{week.id:x}/+1", "")
+    for number in range(70):
+        message = petcd.Put(f"t/messages/{1:016x}-a-{number:08x}", str(number), lease=week)
+        client.transaction(then=[message, petcd.Put("t/writers/published", "")])
+    with client.topic("t") as topic, topic.group("g", after=0) as group:
+        assert group.pull(0).again()
+    assert {pair.version for pair in client.range(prefix="t/messages/")} == {1}
+    server.clock.advance(8 * DAY)
+    assert [job.value for job in group.jobs()] == ["copied"] * has_job + list(map(str, range(70)))
+
+
+def test_an_explicit_week_of_a_topic_is_not_taken_for_the_earlier_default(server, client) -> None:
+    with client.topic("t", max_age=7 * DAY) as topic, topic.group("brief") as brief:
+        topic.publish("a"), topic.publish("b")
+        assert brief.pull(0).again()
+    for name in ("brief", "default"):
+        with client.topic("t").group(name, after=0) as group:
+            assert group.pull(0).again()
+    server.clock.advance(8 * DAY)
+    assert [list(states(client.topic("t").group(x))) for x in ("brief", "default")] == [[], ["a"]]
+
+
 @pytest.mark.parametrize("error_s", [-3600, 3600])
 def test_a_wrong_client_clock_changes_no_delay_and_no_age(server, client, error_s: int) -> None:
     client._calls.channel.io.wall_time = lambda: time.time() + error_s

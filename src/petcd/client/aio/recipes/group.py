@@ -4,6 +4,11 @@ The queue has the name `TOPIC/groups/GROUP`. When a consumer finds no unclaimed 
 next messages into the queue (see `copier`). A group without consumers therefore uses almost no
 space.
 
+Releases before 0.8.0 attached every message to a lease of a week (see `week_leases`). A put that
+detached a message would deliver it again to their subscribers. A consumer that finds such a lease
+therefore copies the group's whole backlog, a part of it in each pull. Publishers copy nothing,
+because a copy for each abandoned group could fill the store.
+
 `petcd.client.blocking.recipes.group` is generated from this file.
 """
 
@@ -15,6 +20,8 @@ from logging import DEBUG
 from typing import Any, Protocol, Self
 
 from petcd.client import errors as e
+from petcd.client.aio.recipes.claiming import NoJob
+from petcd.client.aio.recipes.claims import Sent
 from petcd.client.aio.recipes.copier import Copier
 from petcd.client.aio.recipes.group_progress import GroupProgress, Progress
 from petcd.client.aio.recipes.inventory import PAGE_KEYS
@@ -23,6 +30,7 @@ from petcd.client.aio.recipes.lookup import check_id
 from petcd.client.aio.recipes.message_log import MessageLog
 from petcd.client.aio.recipes.message_reader import MessageReader
 from petcd.client.aio.recipes.queue import Job, Queue
+from petcd.client.aio.recipes.tally import TIME_SHARE
 from petcd.client.aio.recipes.waiting import Wait
 from petcd.client.aio.watches import Watch
 from petcd.client.job_reports import JobCounts, JobInfo
@@ -48,6 +56,8 @@ class Group[V](Queue[V]):
     _progress: GroupProgress
     _copier: Copier
     _unused: Unused
+    _backlog_end: int | None = None
+    """The position up to which `_copy_backlog` copies, or 0 once it has finished."""
 
     def feed_from(self, topic: _Topic, after: int | None) -> Self:
         """Use the messages of `topic` that follow position `after` as jobs. For internal use."""
@@ -79,7 +89,32 @@ class Group[V](Queue[V]):
         return await super()._pull(wait, is_iterating=is_iterating)
 
     async def _refill(self, searched: int, until: float) -> bool:
-        return await self._copier.copy(searched, until)
+        has_changed = await self._copier.copy(searched, until)
+        await self._weeks.kept(self._copier.message_lease, until)
+        return await self._copy_backlog(until) or has_changed
+
+    async def _claim_any(self, sent: Sent, wait: Wait, until: float) -> Job[V] | NoJob:
+        await self._copy_backlog(until)
+        return await super()._claim_any(sent, wait, until)
+
+    async def _copy_backlog(self, until: float) -> bool:
+        """Copy the unread messages that may expire after a week, for a share of the time. Return
+        whether the queue may have changed."""
+        if not self._weeks.are_found or self._backlog_end == 0:
+            return False
+        now = self._context.io.now
+        stop_at = now() + (until - now()) * TIME_SHARE
+        if self._backlog_end is None:
+            self._backlog_end = await self._context.revision(self._jobs, until)
+        try:
+            while self._backlog_end and now() < stop_at:
+                old = await self._progress.position(0, until)
+                is_behind = old.position < self._backlog_end
+                if not (is_behind and await self._copier.copy(old.revision, until)):
+                    self._backlog_end = 0
+        except e.ResourceExhausted:  # The consumer must still be able to drain its queue.
+            self._backlog_end = 0
+        return True
 
     async def _size(self) -> int:
         jobs = await self._page(Get(prefix=self._jobs, count_only=True))

@@ -99,7 +99,7 @@ class Queue[V](Stateful):
         """The prefixes whose new keys end a wait on the member."""
         # A waiting pull occupies its writer, so a bounded pool could block the acknowledgments.
         self.writer = writers = WriterPool(context, name, ttl, size=None)
-        weeks = WeekLeases(context, keys, max_age)
+        self._weeks = weeks = WeekLeases(context, keys, max_age)
         delays, search = Delays(context, keys), Search(context, keys)
         self._tally = tally = Tally(context, keys, weeks, max_age)
         self._pusher = Pusher(context, keys, writers, tally, max_jobs=max_jobs, max_age=max_age)

@@ -27,6 +27,7 @@ from petcd.client.blocking.recipes.message_log import (
     report_skipped,
 )
 from petcd.client.blocking.recipes.message_reader import MessageReader
+from petcd.client.blocking.recipes.week_leases import distinct_age
 from petcd.client.blocking.recipes.writer import AGE_SHARE, NO_SPACE, WriterPool
 from petcd.client.requests import leases, txn
 from petcd.client.results import KeyValue
@@ -57,7 +58,7 @@ class Copier:
         self._progress = progress
         self._keys = keys
         self._writers = writers
-        self._age_s = max_age
+        self._age_s = distinct_age(max_age)
         self._reader = MessageReader(log)
         self._busy = context.io.lock()
         self._announced = 0
@@ -69,6 +70,8 @@ class Copier:
         self._fitting = BATCH_CALLS
         """About how many messages fit into a tenant limit. A rejection halves this number."""
         self._lease, self._lease_until = 0, -inf
+        self.message_lease = 0
+        """The lease of the last downloaded message that had a lease."""
 
     def copy(self, searched: int, until: float) -> bool:
         """Refill the queue, which had no free job at the revision `searched`. Return whether the
@@ -166,6 +169,7 @@ class Copier:
         # A download that times out is retried with one message.
         most, self._downloaded_max = self._downloaded_max, 1
         messages = list(self._reader.values(keys, revision, until))
+        self.message_lease = next((x.lease for x in messages[::-1] if x.lease), self.message_lease)
         largest = max((len(pair.raw_value) for pair in messages), default=0)
         self._downloaded_max = min(
             DOWNLOAD_GROWTH * most, BATCH_BYTES // (largest + 1) or 1, BATCH_CALLS

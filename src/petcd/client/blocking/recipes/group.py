@@ -5,6 +5,11 @@
 The queue has the name `TOPIC/groups/GROUP`. When a consumer finds no unclaimed job, it copies the
 next messages into the queue (see `copier`). A group without consumers therefore uses almost no
 space.
+
+Releases before 0.8.0 attached every message to a lease of a week (see `week_leases`). A put that
+detached a message would deliver it again to their subscribers. A consumer that finds such a lease
+therefore copies the group's whole backlog, a part of it in each pull. Publishers copy nothing,
+because a copy for each abandoned group could fill the store.
 """
 
 import re
@@ -15,6 +20,8 @@ from logging import DEBUG
 from typing import Any, Protocol, Self
 
 from petcd.client import errors as e
+from petcd.client.blocking.recipes.claiming import NoJob
+from petcd.client.blocking.recipes.claims import Sent
 from petcd.client.blocking.recipes.copier import Copier
 from petcd.client.blocking.recipes.group_progress import GroupProgress, Progress
 from petcd.client.blocking.recipes.inventory import PAGE_KEYS
@@ -23,6 +30,7 @@ from petcd.client.blocking.recipes.lookup import check_id
 from petcd.client.blocking.recipes.message_log import MessageLog
 from petcd.client.blocking.recipes.message_reader import MessageReader
 from petcd.client.blocking.recipes.queue import Job, Queue
+from petcd.client.blocking.recipes.tally import TIME_SHARE
 from petcd.client.blocking.recipes.waiting import Wait
 from petcd.client.blocking.watches import Watch
 from petcd.client.job_reports import JobCounts, JobInfo
@@ -48,6 +56,8 @@ class Group[V](Queue[V]):
     _progress: GroupProgress
     _copier: Copier
     _unused: Unused
+    _backlog_end: int | None = None
+    """The position up to which `_copy_backlog` copies, or 0 once it has finished."""
 
     def feed_from(self, topic: _Topic, after: int | None) -> Self:
         """Use the messages of `topic` that follow position `after` as jobs. For internal use."""
@@ -79,7 +89,32 @@ class Group[V](Queue[V]):
         return super()._pull(wait, is_iterating=is_iterating)
 
     def _refill(self, searched: int, until: float) -> bool:
-        return self._copier.copy(searched, until)
+        has_changed = self._copier.copy(searched, until)
+        self._weeks.kept(self._copier.message_lease, until)
+        return self._copy_backlog(until) or has_changed
+
+    def _claim_any(self, sent: Sent, wait: Wait, until: float) -> Job[V] | NoJob:
+        self._copy_backlog(until)
+        return super()._claim_any(sent, wait, until)
+
+    def _copy_backlog(self, until: float) -> bool:
+        """Copy the unread messages that may expire after a week, for a share of the time. Return
+        whether the queue may have changed."""
+        if not self._weeks.are_found or self._backlog_end == 0:
+            return False
+        now = self._context.io.now
+        stop_at = now() + (until - now()) * TIME_SHARE
+        if self._backlog_end is None:
+            self._backlog_end = self._context.revision(self._jobs, until)
+        try:
+            while self._backlog_end and now() < stop_at:
+                old = self._progress.position(0, until)
+                is_behind = old.position < self._backlog_end
+                if not (is_behind and self._copier.copy(old.revision, until)):
+                    self._backlog_end = 0
+        except e.ResourceExhausted:  # The consumer must still be able to drain its queue.
+            self._backlog_end = 0
+        return True
 
     def _size(self) -> int:
         jobs = self._page(Get(prefix=self._jobs, count_only=True))

@@ -17,6 +17,7 @@ from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.blocking.recipes.key_count import Bound, KeyCount
 from petcd.client.blocking.recipes.message_log import MessageLog
 from petcd.client.blocking.recipes.retention import Limit, Retention
+from petcd.client.blocking.recipes.week_leases import distinct_age
 from petcd.client.blocking.recipes.writer import WriterPool
 from petcd.client.logger import LOGGER
 from petcd.client.transactions import Get, Put, Txn
@@ -46,7 +47,7 @@ class Publisher:
         padding_bytes = PADDING_BYTES + PADDING_NAMES * len(context.raw.key(log.name))
         self._padding = Get(log.counter + "-" * padding_bytes)
         self._retention = Retention(context, log, limit)
-        self._age_s = max_age
+        self._age_s = distinct_age(max_age)
         self._numbers = count(1)
         self._count = KeyCount(context, log.prefix, 1)
         self._reads = context.batcher(log.name, "publish", limit, max_age)

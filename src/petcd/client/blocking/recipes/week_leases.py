@@ -48,6 +48,8 @@ class WeekLeases:
         self._kept: dict[int, int] = {}
         self.rest = ""
         """The key at which an unfinished scan continues."""
+        self.are_found = False
+        """Whether `kept` has been given such a lease."""
 
     def kept(self, lease: int, until: float) -> int:
         """Return the lease that a job on `lease` should have."""
@@ -58,6 +60,7 @@ class WeekLeases:
             if len(self._kept) >= LEASES_MAX:
                 self._kept.clear()
             kept = self._kept[lease] = 0 if status and status.ttl in WEEK_TTLS else lease
+            self.are_found |= not kept
         return kept
 
     def detach(self, counted: Iterable[int], stop_at: float, until: float) -> None:
