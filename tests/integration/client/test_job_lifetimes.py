@@ -71,6 +71,18 @@ def test_jobs_lose_the_default_lease_of_an_earlier_release(server, client, user,
     assert states(client.queue("q")) == expected and not client.queue("q").counts().expired
 
 
+def test_a_job_that_an_earlier_worker_dead_letters_later_is_kept_too(server, client) -> None:
+    week = client.lease(WEEK_TTL, renew=False)
+    client.put("q/dead/005/a", "detached before")
+    client.put("q/dead/005/b", "died since", lease=week)
+    for name, lease in (("timer", week), ("+1", None), ("-1", None)):
+        client.put(f"q/writers/tally/{week.id:x}/{name}", "", lease=lease)
+    with client.queue("q") as queue:
+        assert queue.pull(0) is None
+    server.clock.advance(8 * DAY)
+    assert list(states(queue)) == ["detached before", "died since"]
+
+
 @pytest.mark.parametrize("has_job", [False, True])
 def test_a_group_keeps_the_messages_of_an_earlier_release(server, client, has_job: bool) -> None:
     week = client.lease(WEEK_TTL, renew=False)

@@ -145,7 +145,7 @@ class Tally:
     def _settle(self, page: _Page, jobs: Bound, stop_at: float, until: float) -> None:
         """Delete the tallies that have no jobs. `page` must be from the revision of `jobs`."""
         self._delete_unused(page, jobs, stop_at, until)
-        counted = [x.lease for pairs in page.tallies if _outcome(pairs) is None for x in pairs]
+        counted = [x.lease for pairs in page.tallies for x in pairs]  # Their jobs may be dead.
         self._weeks.detach(filter(None, counted), stop_at, until)
         if self._weeks.rest:
             self._check_at = -inf
