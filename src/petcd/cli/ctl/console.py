@@ -62,7 +62,7 @@ class Console:
         """Ask a question on stderr, and return whether the user answers yes."""
         self.flush()
         self.write_error(f"{question} [y/N] ".encode())
-        return self.stdin.readline().strip().lower() in (b"y", b"yes")
+        return self.stdin.readline().strip(b" \t\r\n").lower() in (b"y", b"yes")
 
     def flush(self) -> None:
         """Flush stdout."""

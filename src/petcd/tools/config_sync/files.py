@@ -38,7 +38,7 @@ class _File(NamedTuple):
 def read_keys(paths: Sequence[str], prefix: bytes, warn: Callable[[str], None]) -> list[Pair]:
     """Return the keys that the files and folders describe, in key order. Raises BadFiles."""
     origins: dict[bytes, tuple[_File, Setting]] = {}
-    pairs = []
+    pairs: list[Pair] = []
     try:
         files = [file for path in paths for file in _files(path, warn)]
     except OSError as error:

@@ -76,7 +76,7 @@ class Loader:
         self._checks_permissions = dry_run and not may_write_all(cluster, dump)
         self._leases: dict[int, int] = {}
         self._renew_at = 0.0
-        self._expects_new_keys = True
+        self._expects_new_keys = not dump.leases  # A conflict must not leave new leases behind.
         """True if all keys of the previous batch were new to the cluster. The loader then expects
         the next batch to be new too, and tries to write it in one conditional transaction without
         reading its keys first."""
