@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Callable, Iterator
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 import petcd
 from petcd.cli import petcd_runner as program
 from petcd.cli.keys import config
+from testkit.polling import wait_until
 from tests.support.tools.commands import run
 from tests.support.tools.config_site import ConfigSite
 
@@ -135,6 +137,27 @@ def test_rollback_needs_only_the_history_of_the_last_change(tmp_path: Path) -> N
         site.apply({"a": "1"})
         assert site.run("rollback", "--yes").code == 0
         assert site.content() == {"a": "1", "b": "1"}
+
+
+def test_rollback_returns_to_a_time_only_if_the_history_is_complete(tmp_path: Path) -> None:
+    with petcd.Server() as server, server.client() as client:
+        site = ConfigSite(client, server.endpoint, tmp_path, "/app/")
+        site.apply({"a": "1", "b": "1"})
+        moment = datetime.now(UTC)
+        wait_until(lambda: datetime.now(UTC) > moment + timedelta(milliseconds=2), "a later time")
+        site.apply({"a": "1"})
+        client.put("/app/a", "2")
+        assert "starts after" in site.run("rollback", "--yes", "--to=1h ago").err
+        assert "--to 'soon' is not a valid time" in site.run("rollback", "--to=soon").err
+        assert site.run("rollback", "--yes", "--to", moment.isoformat()).code == 0
+        assert site.content() == {"a": "1", "b": "1"}
+        moment = datetime.now(UTC)
+        wait_until(lambda: datetime.now(UTC) > moment + timedelta(milliseconds=2), "a later time")
+        client.delete("/app/b")
+        client.compact(client.put("/other", "1").revision)
+        site.apply({"a": "3"})
+        ran = site.run("rollback", "--yes", "--to", moment.isoformat())
+        assert ran.code == 1 and f"pass --to {site.revision - 1}" in ran.err
 
 
 def dump_of(values: dict[str, str]) -> bytes:

@@ -1,6 +1,7 @@
 """`petcd config diff`, `apply` and `rollback`: the interface of `petcd.tools.config_sync`."""
 
 import os
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
@@ -26,7 +27,8 @@ from petcd.tools.keys.cluster import Cluster
 from petcd.tools.keys.lines import Pair
 from petcd.tools.keys.names import shown
 from petcd.tools.keys.sources import Difference
-lazy from petcd.tools.config_sync.past import before_last_change
+lazy from petcd.cli.backup.times import parse_time
+lazy from petcd.tools.config_sync.past import UnknownPast, at_time, before_last_change
 
 ATTEMPTS_MAX: Final = 10
 """How often a write is tried while other clients keep changing the prefix."""
@@ -68,21 +70,24 @@ def rollback(session: Session) -> None:
     with _reported(ERROR, prefix):
         cluster = open_cluster(session)
         state = read_state(cluster, prefix)
-        if text:
-            target: State | None = read_state(cluster, prefix, _revision(session, state, text))
-        else:
-            target = before_last_change(cluster, session.channel, state)
-        if target is None:
-            raise CommandError(ERROR, f"{shown(prefix)} has no change to undo")
+        target = _target(session, cluster, state, text)
         session.console.line(f"returning to revision {target.revision}")
         retry = f" with --to {target.revision}"
         _make_equal(session, cluster, state, target.pairs, is_bound=not text, retry=retry)
 
 
-def _revision(session: Session, state: State, text: str) -> int:
-    if not (text.isascii() and text.isdigit() and int(text) <= state.revision):
-        raise UsageError(f"--to must be a revision up to {state.revision}")
-    return int(text)
+def _target(session: Session, cluster: Cluster, state: State, text: str) -> State:
+    """Return the state that `text`, the value of `--to`, selects."""
+    if not text:
+        if (target := before_last_change(cluster, session.channel, state)) is None:
+            raise CommandError(ERROR, f"{shown(state.prefix)} has no change to undo")
+        return target
+    if text.isascii() and text.isdigit():
+        if int(text) > state.revision:
+            raise UsageError(f"--to {text} is after the current revision, {state.revision}")
+        return read_state(cluster, state.prefix, int(text))
+    time_ms = parse_time(text, time.time_ns() // 1_000_000, "--to")
+    return at_time(cluster, state.prefix, time_ms)
 
 
 def _prefix(session: Session) -> bytes:
@@ -183,7 +188,7 @@ def _reported(code: int, prefix: bytes) -> Iterator[None]:
     except PermissionDenied:
         needed = f"the user must be able to read {shown(prefix)}, and to write the changed keys"
         raise CommandError(code, f"permission denied: {needed}; nothing was written") from None
-    except (BadFiles, LeasedKey, ClientError, CommandError) as error:
+    except (BadFiles, LeasedKey, UnknownPast, ClientError, CommandError) as error:
         raise CommandError(code, str(error)) from None
 
 
@@ -243,6 +248,7 @@ lease are left alone. A rollback is itself a change, so a second rollback undoes
     (
         ("% config rollback --prefix /config/pay/", "undo the last change"),
         ("% config rollback --prefix /config/pay/ --to 42", "return to a revision"),
+        ("% config rollback --prefix /config/pay/ --to '10m ago'", "return to a time (only petcd)"),
     ),
     (*_WRITE_FLAGS, Flag("to", STRING, "", "revision or time to return to", guard=None)),
 )

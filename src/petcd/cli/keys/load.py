@@ -121,7 +121,9 @@ def _put_whole(session: Session, dump: Dump, loader: Loader) -> Loader | None:
     batches = _batches(session, dump)
     if (whole := batches.whole()) is None:
         return None
+    bar = Bar(dump.size, BYTES)
     try:
+        bar.show(dump.position)
         loader.put(whole)
     except TooLarge:
         return None
@@ -130,6 +132,8 @@ def _put_whole(session: Session, dump: Dump, loader: Loader) -> Loader | None:
     except (ClientError, KeyboardInterrupt) as error:
         text = f"{str(error) or 'interrupted'}\nEither all keys were loaded, or none"
         raise CommandError(INTERRUPTED, f"{text}. Run the command again.") from None
+    finally:
+        bar.close()
     loader.counts.expired = batches.expired
     return loader
 

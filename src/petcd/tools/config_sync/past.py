@@ -1,7 +1,7 @@
-"""Finds the state of a prefix before its last change, in the cluster's history.
+"""Finds the state of a prefix before its last change or at a time, in the cluster's history.
 
 The current keys show only their last puts. A delete appears only in a watch, which therefore
-replays the history from the last put on.
+replays the history from the last put on. That works on etcd too. Only petcd records times.
 """
 
 import time
@@ -10,15 +10,39 @@ from typing import Final
 
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.watcher import Watcher
-from petcd.client.errors import COMPACTED, Compacted, DeadlineExceeded, Unavailable
+from petcd.client.errors import COMPACTED, Compacted, DeadlineExceeded, Unavailable, Unimplemented
 from petcd.tools.config_sync.changes import State, read_state
 from petcd.tools.keys.cluster import Cluster
-from petcd.wire.kv import KeyValue
+from petcd.wire.kv import Event, KeyValue
 from petcd.wire.ranges import prefix_end
-from petcd.wire.watch import Event, WatchCreateRequest
+from petcd.wire.watch import WatchCreateRequest
 
 PROGRESS_INTERVAL_S: Final = 0.1
 """etcd ignores a progress request while a watch is catching up, so the request is repeated."""
+
+
+class UnknownPast(Exception):
+    """The history does not tell what the prefix held at a time."""
+
+
+def at_time(cluster: Cluster, prefix: bytes, time_ms: int) -> State:
+    """Return the state after the newest change up to `time_ms`. Raises UnknownPast, ClientError."""
+    try:
+        changes = cluster.history(prefix, is_prefix=True, limit=None)
+    except Unimplemented:
+        raise UnknownPast("this server records no times; pass --to REVISION") from None
+    advice = ""
+    for change in changes:
+        if change.time is None:
+            raise UnknownPast(f"the time of revision {change.revision} is unknown{advice}")
+        if round(change.time.timestamp() * 1000) <= time_ms:
+            try:
+                return read_state(cluster, prefix, change.revision)
+            except Compacted:
+                why = "the compacted history may lack deletes after that time"
+                raise UnknownPast(why + advice) from None
+        advice = f"; to undo the known later changes, pass --to {change.revision - 1}"
+    raise UnknownPast("the history of the prefix starts after that time")
 
 
 def before_last_change(cluster: Cluster, channel: Channel, state: State) -> State | None:
