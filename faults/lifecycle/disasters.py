@@ -15,7 +15,7 @@ def lose_quorum(site: Site) -> None:
     """Loses two machines, whose successors have the same addresses."""
     _, recover = admin.commands(_QUORUM)
     admin.expect_refusal(site, recover, "needs no recovery")
-    lost = _power_off_two(site)
+    lost = power_off_two(site)
     admin.expect_refusal(site, recover, "petcd init --retire")
     for name in lost:
         site.replace_machine(site.members[name])
@@ -24,9 +24,9 @@ def lose_quorum(site: Site) -> None:
 
 def lose_quorum_and_addresses(site: Site) -> None:
     """Loses two machines. Needs two free hosts."""
-    lost = _power_off_two(site)
+    lost = power_off_two(site)
     admin.expect_refusal(site, admin.APPLY, "petcd apply --recover")
-    names = {"m2,m3": ",".join(lost), "m4=10.0.0.4,m5=10.0.0.5": _new_members(site, 2)}
+    names = {"m2,m3": ",".join(lost), "m4=10.0.0.4,m5=10.0.0.5": new_members(site, 2)}
     dead = [site.members.pop(name) for name in lost]
     describe, recover = admin.commands(_QUORUM, names, limit=_COMMANDS_MAX)
     site.run(site.operator, describe)
@@ -37,7 +37,7 @@ def lose_quorum_and_addresses(site: Site) -> None:
 
 def lose_quorum_and_recover_by_hand(site: Site) -> None:
     """The new members wait while the survivor recovers."""
-    lost = _power_off_two(site)
+    lost = power_off_two(site)
     admin.expect_failure(site, _replace_all(site, lost), "has no quorum", "petcd apply --recover")
     recover, join = manual.blocks("Recover a survivor by hand", _BY_HAND)
     survivors = [name for name in site.members if name not in lost]
@@ -72,7 +72,7 @@ def lose_all_machines_and_addresses(site: Site) -> None:
     names = {
         "m1,m2,m3": ",".join(lost),
         "10.0.0.4:": f"{first.address}:",
-        "m4=10.0.0.4,m5=10.0.0.5,m6=10.0.0.6": _new_members(site, 3),
+        "m4=10.0.0.4,m5=10.0.0.5,m6=10.0.0.6": new_members(site, 3),
     }
     dead = [site.members.pop(name) for name in lost]
     describe, copy, recover = admin.commands(_BACKUP, names, limit=_COMMANDS_MAX)
@@ -98,7 +98,7 @@ def lose_all_machines_and_restore_by_hand(site: Site) -> None:
     site.cluster.start_load("app", LOAD_INTERVAL_S)
 
 
-def _power_off_two(site: Site) -> list[str]:
+def power_off_two(site: Site) -> list[str]:
     lost = site.pick(2)
     for name in lost:
         site.cluster.wait_for_write()  # After the first loss, every survivor has every write.
@@ -115,7 +115,7 @@ def _copy_backup_and_power_off(site: Site) -> None:
         host.power_off()
 
 
-def _new_members(site: Site, count: int) -> str:
+def new_members(site: Site, count: int) -> str:
     return ",".join(operations.new_member(site, host) for host in site.free_hosts[:count])
 
 

@@ -51,6 +51,8 @@ class Rollout:
 
     def wait(self) -> int:
         """Reads the remaining output, and returns the exit code."""
+        if self._process.returncode is not None:
+            return self._process.returncode
         with self._process:
             list(self.steps())
         self._timer.cancel()

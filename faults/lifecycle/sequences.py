@@ -16,6 +16,7 @@ from faults.lifecycle import (
     mistakes,
     operations,
     origins,
+    returns,
     verdict,
     without_apply,
 )
@@ -78,6 +79,18 @@ NAMED = {
             mistakes.interrupted_recovery(disasters.lose_quorum),
             mistakes.interrupted_recovery(disasters.lose_all_machines),
         ),
+    ),
+    "return": Sequence(
+        _PLAIN, (origins.install, returns.lost_hosts_return(returns.BEFORE_START)), host_count=5
+    ),
+    "late-return": Sequence(
+        _PLAIN,
+        (
+            origins.install,
+            returns.remove_member_by_hand,
+            returns.lost_hosts_return(returns.AFTERWARDS),
+        ),
+        host_count=5,
     ),
     "by-hand": Sequence(
         _PLAIN,
@@ -159,7 +172,8 @@ _BETWEEN = (failures.reboot, failures.kill, failures.cut_power)
 def draw(seed: int) -> Sequence:
     """Returns a mistake and random steps, each followed by a reboot, a kill or a power cut.
 
-    Consecutive seeds have different mistakes, so that a short range has all of them.
+    Consecutive seeds have different mistakes, so that a short range has all of them. Unless the
+    hosts share their backup, every second sequence ends with lost hosts that return.
     """
     rng = random.Random(seed)
     layout = Layout(rng.random() < 0.5, rng.random() < 0.5)
@@ -170,6 +184,8 @@ def draw(seed: int) -> Sequence:
     drawn.insert(rng.randint(0, RANDOM_STEPS), _MISTAKES[seed % len(_MISTAKES)])
     for step in drawn:
         steps += [step, rng.choice(_BETWEEN)]
+    if seed % 2 == 0 and not layout.has_shared_backup:
+        steps.append(returns.lost_hosts_return(returns.ANYWHERE))
     return Sequence(layout, tuple(steps), interruptions=INTERRUPTIONS)
 
 
