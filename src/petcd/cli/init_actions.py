@@ -332,9 +332,7 @@ def _local_start_lines(
 
 def _update_lines(folder: Folder, *, recovers: bool = False) -> str:
     if lines := apply_lines(folder, recovers=recovers):
-        title = (
-            "recover the cluster, which has lost its quorum" if recovers else "update the members"
-        )
+        title = "if those hosts are down, recover the cluster" if recovers else "update the members"
         return f"\n{title}:\n{lines}"
     return "\nThe members read their new settings at their next start.\n"
 

@@ -111,7 +111,7 @@ def _refusal(site: Site, problems: Mapping[Target, str]) -> str:
     lines.append("That data was not set aside. To compare it with the cluster, and load its keys:")
     lines.append(f"  . {shlex.quote(site.folder.at(SHELL_FILE))}")
     for target in problems:
-        lines.append(_on_host(site, target, "systemctl stop etcd"))
+        lines.append(f"  {_on_host(site, target, 'systemctl stop etcd')}")
     for target in problems:
         lines += _rescue_lines(site, target)
     hosts = ",".join(target.host for target in problems)
@@ -135,8 +135,8 @@ def _rescue_lines(site: Site, target: Target) -> list[str]:
     if wal_dir := settings.get("wal-dir"):
         words.append(f"--wal-dir={wal_dir}")
     return [
-        _on_host(site, target, shlex.join(words)),
-        f"{_on_host(site, target, f'cat /root/{file}')} >{file}",
+        f"  {_on_host(site, target, shlex.join(words))}",
+        f"  (umask 077; {_on_host(site, target, f'cat /root/{file}')} >{file})",
         f'  petcd diff {file} "$ETCDCTL_ENDPOINTS"',
         f"  petcd load --existing=keep {file}",
     ]
@@ -145,4 +145,4 @@ def _rescue_lines(site: Site, target: Target) -> list[str]:
 def _on_host(site: Site, target: Target, command: str) -> str:
     login = site.login(target)
     user = ["-l", login.user] if login.user and "@" not in login.address else []
-    return "  " + shlex.join(["ssh", "-n", *user, login.destination, login.as_typed(command)])
+    return shlex.join(["ssh", "-n", *user, login.destination, login.as_typed(command)])

@@ -4,6 +4,7 @@ The host's own tools read the package, so the admin machine can have any operati
 Each host keeps the files of its last two packages, so that a failed upgrade can be rolled back.
 """
 
+import hashlib
 import shlex
 import threading
 from typing import NamedTuple
@@ -21,7 +22,10 @@ _ETCD_SERVERS = ("etcd", "etcd-server")
 
 
 class Comparison(NamedTuple):
-    """The installed version, or "", and the package's version."""
+    """The installed version, or "", and the package's version.
+
+    Another build of the package's version counts as the earlier version `VERSION.previous`.
+    """
 
     old: str
     new: str
@@ -46,13 +50,14 @@ class Package:
                 "it on each host as the manual's page on packages describes, and omit --package"
             )
         self._kind = kinds[0]
+        self._digest = hashlib.sha256(self._content).hexdigest()
         self._version = ""
         self._lock = threading.Lock()
 
     def compare(self, login: Login) -> Comparison:
         """Compare the package with the one that the host has."""
         new = self._identify(login)
-        old, _, lower = self._call(login, "compare", new).partition(",")
+        old, _, lower = self._call(login, "compare", new, self._digest).partition(",")
         return Comparison(old, new, lower != old)
 
     def check(self, login: Login) -> None:

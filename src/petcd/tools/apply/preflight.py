@@ -50,6 +50,7 @@ class Facts:
     offset_s_max: float = 0
     has_systemd: bool = True
     runs_etcd: bool = False
+    foreign_unit: str = ""
     has_data: bool = False
     free_bytes: int | None = None
     lacks_backup_parent: bool = False
@@ -67,6 +68,7 @@ def inspect(login: Login, data_dir: str, backup_dir: str, other_backup_dir: str)
         offset_s_max=int(values["time"]) + 1 - began_s,
         has_systemd="has_systemd" in values,
         runs_etcd="runs_etcd" in values,
+        foreign_unit=values.get("foreign_unit", ""),
         has_data="has_data" in values,
         free_bytes=int(values["free_kib"]) << 10 if values.get("free_kib") else None,
         lacks_backup_parent="lacks_backup_parent" in values,
@@ -116,6 +118,11 @@ class Preflight:
             yield f"{member.host} does not run systemd, which petcd apply needs"
         if facts.runs_etcd:
             yield f"{member.host} runs etcd as etcd.service; {_MIGRATION}"
+        elif facts.foreign_unit:
+            yield (
+                f"{member.host} has a stopped etcd with the unit {facts.foreign_unit}. If its data "
+                f"is not needed, remove that etcd and its unit. Otherwise, {_MIGRATION}"
+            )
         if not _accepts_certificate(facts, self._site.files(member)["peer.pem"]):
             yield (
                 f"the clock of {member.host} is {_describe_offset(facts)} this machine's, so the "
@@ -179,7 +186,7 @@ class Preflight:
 
     def _listen(self, member: Target, listeners: contextlib.ExitStack) -> str:
         config = self._site.configs[member]
-        urls = (*config.listen_peer_urls, *config.listen_client_urls)
+        urls = (*config.listen_peer_urls, *config.listen_client_urls, *config.listen_metrics_urls)
         return listeners.enter_context(listening(self._site.login(member), urls))
 
     def _port_problems(

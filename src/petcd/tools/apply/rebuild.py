@@ -187,7 +187,7 @@ def rebuild(
         description.history = list(dict.fromkeys(history))
         if tuple(description.history) == newest.stamp.history:
             description.latest = version  # Without a difference, other copies stay current.
-        description.has_run, description.applied = True, sorted(by_name)
+        description.has_run, description.applied = True, sorted(description.members)
         description.awaits_apply = True
         descriptions.revise(folder, description, "rebuilt from the hosts")
         descriptions.save(folder, description)

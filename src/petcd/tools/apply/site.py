@@ -154,6 +154,8 @@ class Site:
     def advice_for_lost_hosts(self) -> str:
         """Say how to recover the cluster without the unreachable members."""
         lost = [member.name for member in self.members if member not in self.reachable()]
+        if self.description.applied and set(lost).isdisjoint(self.description.applied):
+            return "These hosts are new, so check their addresses and their SSH logins."
         return (
             f"If these hosts are permanently lost, run `petcd init --retire {','.join(lost)} "
             "--lost`, with --member NAME=HOST for each new host, and then `petcd apply --recover`."

@@ -5,6 +5,7 @@ Other users can see a script in the process list, so secrets travel only on stdi
 
 import contextlib
 import getpass
+import io
 import os
 import re
 import select
@@ -12,7 +13,7 @@ import socket
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Buffer, Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import IO
@@ -35,6 +36,9 @@ _REQUIRED_OPTIONS = (
     "ForwardX11=no",  # or read the admin's screen.
 )
 _CHAINED_COMMAND = re.compile(r"""(?=[^\s&])(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|(?!&&).)+""")
+_LOGIN_S, _PROMPT_S = 20.0, 60.0
+"""With connection sharing, the time beyond ConnectTimeout for a login, and for one that may ask."""
+_POLL_S = 0.2
 _SESSION_END_S = 5.0
 _HEARTBEAT_S = 1.0
 _LOCK_SILENCE_S_MAX = 25.0  # The host releases a lock after 30 seconds without a heartbeat.
@@ -99,11 +103,9 @@ class Login:
     ) -> str:
         """Run `script` with `data` on stdin. Return its output, and also `report` each line."""
         lines = []
-        with ThreadPoolExecutor(2) as pool, self._started(script) as process:
-            assert process.stdin and process.stdout and process.stderr
-            pool.submit(_send, process.stdin, data)
-            errors = pool.submit(process.stderr.read)
-            output = Output(process.stdout)
+        with ThreadPoolExecutor(2) as pool, self._started(script) as (process, output):
+            pool.submit(_send, process, data)
+            errors = pool.submit(_Reader(process, process.stderr).read)
             timer = threading.Timer(timeout_s, process.kill)
             timer.daemon = True  # A second signal can interrupt the `finally` before `cancel`.
             timer.start()
@@ -143,10 +145,9 @@ class Login:
 
     @contextlib.contextmanager
     def _session(self, script: str) -> Iterator[tuple[str, _Process]]:
-        with ThreadPoolExecutor(1) as pool, self._started(script) as process:
-            assert process.stdin and process.stdout and process.stderr
-            errors = pool.submit(process.stderr.read)
-            output = Output(process.stdout)
+        with ThreadPoolExecutor(1) as pool, self._started(script) as (process, output):
+            assert process.stdin
+            errors = pool.submit(_Reader(process, process.stderr).read)
             line = next(output.lines(), None)
             self._remember_user(output)
             if line is None and (process.wait() or not output.has_begun):
@@ -163,23 +164,37 @@ class Login:
             self._is_root[self.destination, self.chosen_user] = output.user_id == 0
 
     @contextlib.contextmanager
-    def _started(self, script: str) -> Iterator[_Process]:
-        words = ["ssh", *self._arguments(), "--", self.destination, command_line(script)]
+    def _started(self, script: str) -> Iterator[tuple[_Process, Output]]:
+        user = "" if "@" in self.address else self.user  # ssh would prefer -l to the address.
+        config = read_ssh_config(self.destination, user)
+        timeout_s = connect_timeout_s(config, _CONNECT_TIMEOUT_S)
+        arguments = self._arguments(config, user, timeout_s)
+        words = ["ssh", *arguments, "--", self.destination, command_line(script)]
         pipe = subprocess.PIPE
         try:
             process = subprocess.Popen(words, stdin=pipe, stdout=pipe, stderr=pipe)
         except FileNotFoundError:
             raise ToolError("cannot run ssh; install an OpenSSH client") from None
-        with process:
-            try:
-                yield process
-            finally:
+        output = Output(io.BufferedReader(_Reader(process, process.stdout)))
+
+        def end_silent_login() -> None:
+            if output.user_id is None:
                 process.kill()
 
-    def _arguments(self) -> list[str]:
-        user = "" if "@" in self.address else self.user  # ssh would prefer -l to the address.
-        config = read_ssh_config(self.destination, user)
-        timeout_s = connect_timeout_s(config, _CONNECT_TIMEOUT_S)
+        # ssh's timeouts do not apply to a connection that it shares with an earlier login.
+        login_s = _PROMPT_S if self.may_prompt else _LOGIN_S
+        timer = threading.Timer(timeout_s + login_s, end_silent_login)
+        timer.daemon = True
+        with process:
+            try:
+                if "controlpath" in config:
+                    timer.start()
+                yield process, output
+            finally:
+                timer.cancel()
+                process.kill()
+
+    def _arguments(self, config: Mapping[str, str], user: str, timeout_s: int) -> list[str]:
         options = [*_REQUIRED_OPTIONS, f"ConnectTimeout={timeout_s}"]
         options += keepalive_options(config, interval_s=5, count=6)
         if not self.may_prompt:
@@ -207,7 +222,11 @@ class Login:
         if "Permission denied" in last or "Too many authentication failures" in text:
             return LoginDenied(_advised(problem, f"choose the user {self._user_choice}"))
         if "Host key verification failed" in last:
-            return Unreachable(_advised(problem, f"check the key with `ssh {self.destination}`"))
+            advice = (
+                f"check the key with `ssh {self.destination}`. For a new machine at this address, "
+                f"first run `ssh-keygen -R {self.host}`"
+            )
+            return Unreachable(_advised(problem, advice))
         return Unreachable(problem)
 
     def _sudo_failure(self, text: str) -> SudoDenied:
@@ -227,6 +246,26 @@ class Login:
     @property
     def _user_choice(self) -> str:
         return "in the member's SSH address" if "@" in self.address else "with --ssh USER"
+
+
+class _Reader(io.RawIOBase):
+    """An output of ssh that ends with ssh, although a shared connection keeps the pipe open."""
+
+    def __init__(self, process: _Process, pipe: IO[bytes] | None) -> None:
+        assert pipe
+        self._process = process
+        self._pipe = pipe
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Buffer, /) -> int:
+        while True:
+            has_exited = self._process.poll() is not None
+            if select.select([self._pipe], [], [], _POLL_S)[0]:
+                return os.readv(self._pipe.fileno(), [buffer])
+            if has_exited:
+                return 0
 
 
 class _Heartbeat:
@@ -276,6 +315,12 @@ def _lock_owner() -> str:
     return f"{user} on {socket.gethostname()}, since {since}"
 
 
-def _send(stream: IO[bytes], data: bytes) -> None:
-    with contextlib.suppress(BrokenPipeError), stream:
-        stream.write(data)
+def _send(process: _Process, data: bytes) -> None:
+    """Write until ssh exits. A shared connection to a lost host would never break the pipe."""
+    assert process.stdin
+    remaining = memoryview(data)
+    with contextlib.suppress(BrokenPipeError, ValueError), process.stdin as pipe:
+        os.set_blocking(pipe.fileno(), False)
+        while remaining and process.poll() is None:
+            if select.select([], [pipe], [], _POLL_S)[1]:
+                remaining = remaining[os.write(pipe.fileno(), remaining) :]

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from petcd.tools.apply import preflight
+from petcd.tools.apply import preflight, scripts
 from petcd.tools.apply.ssh import Login
 from testkit.ports import free_ports
 from tests.support.harness.external_tools import require_tool
@@ -69,3 +69,18 @@ def test_a_host_reports_its_clock(programs: Programs, tmp_path: Path) -> None:
     programs.write("date", f"exec {require_tool('date')} -d '3 hours ago' \"$@\"")
     facts = preflight.inspect(LOGIN, str(tmp_path / "data"), "", "")
     assert facts.offset_s_min <= -3 * 3600 <= facts.offset_s_max < -2 * 3600
+
+
+@pytest.mark.parametrize(("content", "unit"), [("Go buildinf:", "/etc/a.service"), ("python", "")])
+def test_a_stopped_unit_that_would_start_etcd_is_reported(
+    programs: Programs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, content: str, unit: str
+) -> None:
+    def script(name: str, **values: str) -> str:
+        return scripts.script(name, **values).replace("/run/systemd/system", "/")
+
+    monkeypatch.setattr(preflight, "script", script)
+    programs.write("petcd", "true")
+    programs.write("etcd", f"# {content}")
+    start = f"ExecStart={{ path={tmp_path}/etcd ; argv[]=etcd }}"
+    programs.write("systemctl", f"echo '{start}'; echo MainPID=0; echo FragmentPath=/etc/a.service")
+    assert preflight.inspect(LOGIN, str(tmp_path), "", "").foreign_unit == unit

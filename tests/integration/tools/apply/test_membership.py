@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
@@ -9,7 +10,8 @@ from petcd.tools.apply import recovery_commands, remote
 from petcd.tools.apply.ordering import Listed
 from petcd.tools.apply.remote import Status
 from petcd.tools.apply.ssh import Login
-from tests.integration.tools.apply.conftest import Hosts
+from petcd.tools.recover.copies import Copies
+from tests.integration.tools.apply.conftest import Hosts, log
 
 
 def amend_status(
@@ -90,3 +92,30 @@ def test_a_retired_host_can_be_forgotten_once_it_has_left_the_cluster(hosts: Hos
     hosts.change("--forget m3")
     hosts.run("init --rebuild h1")
     assert "m3" not in hosts.run("apply --yes")
+
+
+def test_an_abandoned_recovery_does_not_start_beside_the_old_cluster(
+    hosts: Hosts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def amend(host: str, status: Status) -> Status:
+        return replace(status, members=()) if host in recovered else status
+
+    def copies(login: Login, *_: object) -> Copies:
+        return Copies(log=recovered.get(login.host, log(2, 50)))
+
+    recovered = {"h1": replace(log(1, 21), revision=10**9 + 20)}
+    amend_status(hosts, monkeypatch, amend)
+    monkeypatch.setattr(recovery_commands, "copies", copies)
+    monkeypatch.setattr(recovery_commands, "stop", lambda *_: None)
+    monkeypatch.setattr(recovery_commands, "set_aside", lambda to, _: recovered.pop(to.host))
+    Path("petcd-tls/.recovering").touch()
+    assert "m1 (h1) has data of another history" in hosts.run("apply --yes", 1)
+    hosts.run("apply --yes --discard-writes h1")
+    assert not recovered
+
+
+def test_a_directory_that_was_rebuilt_without_a_quorum_advises_a_recovery(hosts: Hosts) -> None:
+    hosts.down = {"h2", "h3", "h4", "h5"}
+    hosts.run("init --rebuild h1")
+    assert "--recover" in hosts.run("init --retire m2,m3 --lost --member m4=h4,m5=h5")
+    assert "These hosts are new" in hosts.run("apply --recover --yes", 1)

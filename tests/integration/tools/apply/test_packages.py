@@ -1,13 +1,16 @@
 """The package scripts, with the real dpkg and apt-get on a database of their own."""
 
 import gzip
+import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 
 from petcd.tools import ToolError
+from petcd.tools.apply import packages
 from petcd.tools.apply.packages import Package, installed_version
+from petcd.tools.apply.scripts import script
 from petcd.tools.apply.ssh import Login
 from tests.support.harness.external_tools import require_tool
 from tests.support.tools.local_ssh import Programs
@@ -153,3 +156,41 @@ def test_a_misplaced_package_is_a_usage_error(
 ) -> None:
     assert run_petcd(["apply", *words.split()]) != 0
     assert error in capsys.readouterr().err
+
+
+def test_a_rebuilt_package_of_the_same_version_is_installed_and_can_be_rolled_back(
+    host: Host, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(packages, "PACKAGE_CACHE_DIR", str(host.top / "cache"))
+    monkeypatch.setattr(packages, "INSTALL_LOCK", str(host.top / "lock"))
+    first = host.package(file="usr/lib/petcd/first")
+    shutil.rmtree(host.top / "content")
+    second = host.package(file="usr/lib/petcd/second")
+    (host.top / "bin").mkdir()
+    programs = Programs(host.top / "bin", monkeypatch)
+    for name in "apt-get", "dpkg", "systemctl":
+        programs.write(name, "true")
+    same, rebuilt = ("1.0-1", "1.0-1", False), ("1.0-1.previous", "1.0-1", False)
+    host.has("petcd")
+    first.install(LOGIN)
+    assert (first.compare(LOGIN), second.compare(LOGIN)) == (same, rebuilt)
+    programs.write("apt-get", "false")
+    with pytest.raises(ToolError):
+        second.install(LOGIN)
+    assert second.compare(LOGIN) == rebuilt
+    programs.write("apt-get", "true")
+    second.install(LOGIN)
+    assert (first.compare(LOGIN), second.compare(LOGIN)) == (rebuilt, same)
+    second.roll_back(LOGIN, "1.0-1.previous")
+    assert first.compare(LOGIN) == same
+
+
+@pytest.mark.parametrize(
+    ("is_listed", "tool"), [("true", "rpm --upgrade"), ("false", "dnf install")]
+)
+def test_an_rpm_whose_version_is_in_the_database_is_installed_without_dnf(
+    host: Host, is_listed: str, tool: str
+) -> None:
+    host.programs.write("dnf", 'echo dnf "$1"')
+    host.programs.write("rpm", f'[ "$1" != -q ] || exec {is_listed}; echo rpm "$1"')
+    assert LOGIN.run(script("package_rpm") + "install_file petcd.rpm") == tool

@@ -141,3 +141,23 @@ def test_the_lock_is_not_trusted_while_the_host_is_silent(
         finally:
             resume.touch()
         wait_until(is_held)
+
+
+def test_a_shared_connection_to_a_lost_host_is_given_up(
+    programs: Programs, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Like ssh's master process, the background shell keeps all pipes open."""
+    resume = programs.directory / "resume"
+    programs.write(
+        "ssh",
+        '[ "$1" != -G ] || { echo controlpath /socket; echo connecttimeout 0; exit; }\n'
+        f"exec 3<&0; until [ -e {resume} ]; do sleep 0.1; done & wait",
+    )
+    monkeypatch.setattr(ssh, "_LOGIN_S", 0.2)
+    try:
+        with pytest.raises(ssh.Unreachable, match="no response"):
+            Login("h").run("true", bytes(1 << 20))
+        with pytest.raises(ssh.Unreachable, match="no response"), Login("h").locked():
+            pass
+    finally:
+        resume.touch()

@@ -6,13 +6,22 @@ echo "time=$(date +%s)"
 [ -d /run/systemd/system ] || exit 0
 echo has_systemd=yes
 
-unit=$(systemctl show etcd --property=MainPID)
+unit=$(systemctl show etcd --property=MainPID,ExecStart,FragmentPath)
 pid=$(sed -n 's/^MainPID=//p' <<<"$unit")
 # The program of a petcd member is Python.
 if [ "${pid:-0}" != 0 ]; then
     program=$(readlink "/proc/$pid/exe" || true)
     if [[ $program == */etcd* && $program != *python* ]] || ! command -v petcd >/dev/null; then
         echo runs_etcd=yes
+    fi
+fi
+# A stopped unit that starts etcd, a Go program, would override the package's unit or lose its files.
+program=$(sed -n 's/^ExecStart={ path=\([^ ]*\).*/\1/p' <<<"$unit" | head -n 1)
+path=$(sed -n 's/^FragmentPath=//p' <<<"$unit")
+if [ -n "$program" ]; then
+    if grep -qsaF 'Go buildinf:' "$program" ||
+        { [[ $path == /etc/* ]] && ! command -v petcd >/dev/null; }; then
+        echo "foreign_unit=${path:-etcd.service}"
     fi
 fi
 

@@ -9,11 +9,16 @@ identify() {
     print_name_and_version "$file"
 }
 
-# Prints the installed version, and the lower one of that and the version $1.
+# Prints the installed version, and the lower one of that and the version $1. If another file than
+# the one with the SHA-256 $2 has installed the same version, its name gets the suffix .previous.
 compare() {
     local old
     old=$(installed_version)
-    echo "$old,$(printf '%s\n' "$old" "$1" | sort -V | head -1)"
+    if [ "$old" = "$1" ] && [ -s "$cache/petcd_$old.sha256" ] && ! has_installed "$old" "$2"; then
+        echo "$old.previous,$old.previous"
+    else
+        echo "$old,$(printf '%s\n' "$old" "$1" | sort -V | head -1)"
+    fi
 }
 
 # Prints the packages that the installation would remove, or fails for any other obstacle.
@@ -37,6 +42,10 @@ upgrade() {
     old=$(installed_version)
     install -d "$cache"
     [ -z "$old" ] || find "$cache" -type f ! -name "petcd_$old.*" -delete
+    local kept=$cache/petcd_$1.$kind
+    if [ "$old" = "$1" ] && [ -e "$kept" ] && has_installed "$old" "$(digest "$kept")"; then
+        mv "$kept" "$cache/petcd_$1.previous.$kind"
+    fi
     mv "$file" "$cache/petcd_$1.$kind"
     sync "$cache/petcd_$1.$kind"
     install_cached "$1"
@@ -50,6 +59,15 @@ roll_back() {
     install_cached "$1"
     systemctl reset-failed etcd || true
     systemctl start --no-block etcd # The package restarts only a running member.
+}
+
+digest() {
+    sha256sum <"$1" | cut -d' ' -f1
+}
+
+# Whether the file with the SHA-256 $2 has installed the version $1.
+has_installed() {
+    grep -qsx "$2" "$cache/petcd_$1.sha256"
 }
 
 fail() {
@@ -119,4 +137,5 @@ install_cached() {
     umask 022
     (install_file "$cache/petcd_$1.$kind") >"$work/log" 2>&1 9>&- ||
         fail "$(tail -n 12 "$work/log")"
+    digest "$cache/petcd_$1.$kind" >"$cache/petcd_${1%.previous}.sha256"
 }

@@ -39,6 +39,12 @@ print_removals() {
         is_removed && /^ [^ ]/ && $1 != "petcd" { print $1 }' <<<"$log"
 }
 
+# dnf does nothing if the database has this version: after an interrupted upgrade, or for a rebuilt
+# package. The dependencies are then installed already.
 install_file() {
-    dnf install -y "$1"
+    if rpm -q --quiet "$(rpm -qp --qf '%{NAME}-%{VERSION}-%{RELEASE}' "$1")"; then
+        rpm --upgrade --oldpackage --replacepkgs --replacefiles "$1"
+    else
+        dnf install -y "$1"
+    fi
 }
