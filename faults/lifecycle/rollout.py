@@ -51,8 +51,8 @@ class Rollout:
 
     def wait(self) -> int:
         """Reads the remaining output, and returns the exit code."""
-        if self._process.returncode is not None:
-            return self._process.returncode
+        if self._lines.closed:
+            return self._process.wait()
         with self._process:
             list(self.steps())
         self._timer.cancel()

@@ -12,7 +12,6 @@ from pathlib import Path
 from petcd.cli import init_retire
 from petcd.cli.framework.flags import FlagSet
 from petcd.cli.init_output import (
-    Settings,
     apply_lines,
     bootstrap_line,
     console_lines,
@@ -263,9 +262,7 @@ def _change(folder: Folder, description: Description, flags: FlagSet) -> str:
 
     All checks come before the first change.
     """
-    leaving: dict[str, Settings] = {
-        name: production.retiring(folder, name) for name in flags.strings("retire")
-    }
+    leaving = {name: production.retiring(folder, name) for name in flags.strings("retire")}
     is_lost = flags.boolean("lost")
     members, clients = _additions(folder, flags)
     moving = init_retire.moving(folder, description, members, leaving)

@@ -5,6 +5,7 @@
 
 import shutil
 from collections.abc import Mapping, Sequence
+from typing import Any
 
 from petcd.cli.init_output import Settings, remove_line
 from petcd.tools.cluster_files import description as descriptions
@@ -79,11 +80,11 @@ def moving(
     description: Description,
     joining: Sequence[PlannedMember],
     leaving: Mapping[str, Settings],
-) -> dict[str, Settings]:
+) -> dict[str, dict[str, Any]]:
     """Return the present members that get another address, and so rejoin without their data."""
     known = folder.configurations()
     found = {each.name: known[each.name] for each in joining if each.name in known}
-    moved: dict[str, Settings] = {name: found[name] for name in found if name not in leaving}
+    moved = {name: found[name] for name in found if name not in leaving}
     if moved and loses_quorum(description, moved) and description.has_run:
         raise FolderError(
             f"the other members have no quorum while {', '.join(moved)} get new addresses; change "

@@ -107,6 +107,7 @@ class _Recovery:
             return bool(intact)
         state = "serve clients with a quorum" if serving else "have their data, and are a quorum"
         healthy = {url for each in self._site.statuses.values() for url in each.healthy_voters}
+        healthy -= {member.peer_url for member in self._site.members}  # An address can be reused.
         if names := [each.name for each in self._site.retired if each.peer_url in healthy]:
             raise ToolError(
                 f"the cluster needs no recovery, because the retired {', '.join(names)} are "

@@ -6,6 +6,7 @@ stopped. Only --discard-writes exempts a host. The functions raise ToolError.
 """
 
 import shlex
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
@@ -16,6 +17,9 @@ from petcd.tools.apply.ordering import Listed, Target
 from petcd.tools.apply.site import Site, for_each
 from petcd.tools.cluster_files.production import SHELL_FILE
 from petcd.tools.recover.copies import Copies
+
+_READS_MAX, _READ_PAUSE_S = 4, 3.0
+"""A member cannot be read while it starts or exits, as a removed one does after a boot."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +102,10 @@ def _is_listed(target: Target, listed: tuple[Listed, ...]) -> bool:
 
 def _read(site: Site, target: Target) -> Copies:
     try:
+        for _ in range(_READS_MAX - 1):
+            if not (copies := commands.copies(site.login(target), None, "")).log_problem:
+                return copies
+            time.sleep(_READ_PAUSE_S)
         return commands.copies(site.login(target), None, "")
     except ToolError as error:
         return Copies(log_problem=str(error))
