@@ -12,26 +12,45 @@ from typing import Any
 
 from fastapi import FastAPI, HTTPException, Request
 from fastapi.responses import JSONResponse
+from pydantic import BaseModel, PositiveFloat
 
 import petcd
 
+
+class Settings(BaseModel, extra="forbid"):
+    title: str = "Report"
+    interval: PositiveFloat = 60
+
+
+class SettingsCodec:
+    def encode(self, value: Settings) -> bytes:
+        return value.model_dump_json().encode()
+
+    def decode(self, data: bytes) -> Settings:
+        return Settings.model_validate_json(data)
+
+
 client = petcd.AsyncClient.from_env(namespace="shop/")
-settings = client.cache(prefix="settings/")
+file = os.environ.get("SETTINGS_FILE", "settings.cache")
+cache = client.cache(prefix="config/", codec=SettingsCodec(), keep_last_good=True, file=file)
 jobs = client.queue("jobs")
+
+
+def settings() -> Settings:
+    return cache.get("config/app", Settings())
 
 
 @client.singleton("scheduler")
 async def scheduler(leadership: petcd.AsyncLeadership) -> None:
     """Request a report periodically. This runs in one worker at a time."""
-    while not await leadership.wait(float(settings.get("settings/interval", "60"))):
+    while not await leadership.wait(settings().interval):
         await jobs.push("summary")
 
 
 async def build_report(job: petcd.AsyncJob[str]) -> None:
     """Do the work of one job. The lock keeps two workers from building the same report."""
     async with client.lock(f"building/{job.value}") as lock:
-        title = settings.get("settings/title", "Report")
-        report = petcd.Put(f"reports/{job.value}", f"{title}, attempt {job.attempts}")
+        report = petcd.Put(f"reports/{job.value}", f"{settings().title}, attempt {job.attempts}")
         if not (await client.transaction(when=[lock.guard], then=[report])).succeeded:
             raise RuntimeError("the lock was lost")
 
@@ -49,7 +68,7 @@ async def consume() -> None:
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[dict[str, Any]]:
     """Start the background work of one worker, and stop it in reverse order."""
-    async with client, settings, jobs:
+    async with client, cache, jobs:
         consumer = asyncio.create_task(consume())
         try:
             async with scheduler:
@@ -81,9 +100,10 @@ async def status(request: Request) -> dict[str, Any]:
         raise HTTPException(503, "this worker processes no jobs")
     return {
         "worker": os.getpid(),
-        "title": settings.get("settings/title", "Report"),
+        "title": settings().title,
+        "is_stale": cache.stale,
         "is_scheduler": scheduler.is_leader,
-        "states": {"settings": settings.state, "scheduler": scheduler.state, "jobs": jobs.state},
+        "states": {"settings": cache.state, "scheduler": scheduler.state, "jobs": jobs.state},
     }
 
 

@@ -9,6 +9,7 @@ import sys
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -28,7 +29,7 @@ def test_the_guide_shows_the_whole_example():
 
 
 class Service:
-    def __init__(self, server, workers):
+    def __init__(self, server, workers, directory, timeout_s=WAIT_S):
         self.port = free_port()
         options = [
             f"--workers={workers}",
@@ -39,7 +40,8 @@ class Service:
             "ETCDCTL_ENDPOINTS": server.endpoint,
             "ETCDCTL_CACERT": server.ca,
             "ETCDCTL_USER": "root:secret",
-            "ETCDCTL_COMMAND_TIMEOUT": f"{WAIT_S}s",
+            "ETCDCTL_COMMAND_TIMEOUT": f"{timeout_s}s",
+            "SETTINGS_FILE": str(directory / "settings.cache"),
         }
         command = [sys.executable, "-m", "uvicorn", "service:app", "--no-access-log", *options]
         self.process = subprocess.Popen(
@@ -57,16 +59,22 @@ class Service:
         self.process.wait()
 
 
+def status(service):
+    with suppress(ConnectionError):
+        return service.request("GET", "/status")
+    return {}
+
+
 def eventually(condition):
     return wait_until(condition, timeout_s=WAIT_S)
 
 
 @pytest.mark.timeout(600)
-def test_workers_share_settings_a_scheduler_and_jobs_and_shut_down_cleanly(capfd):
+def test_workers_share_settings_a_scheduler_and_jobs_and_shut_down_cleanly(capfd, tmp_path):
     with (
         petcd.Server(tls=True, users={"root": "secret"}) as server,
         server.client(namespace="shop/", timeout=WAIT_S) as client,
-        closing(Service(server, 1)) as first,
+        closing(Service(server, 1, tmp_path)) as first,
         ExitStack() as stack,
     ):
 
@@ -74,16 +82,11 @@ def test_workers_share_settings_a_scheduler_and_jobs_and_shut_down_cleanly(capfd
             found = sorted(client.range(prefix="scheduler/"), key=lambda kv: kv.create_revision)
             return [int(re.findall(r"\d+", kv.value)[-1]) for kv in found]
 
-        def status(service):
-            with suppress(ConnectionError):
-                return service.request("GET", "/status")
-            return {}
-
         eventually(lambda: status(first).get("is_scheduler"))
-        service = stack.enter_context(closing(Service(server, 2)))
+        service = stack.enter_context(closing(Service(server, 2, tmp_path)))
         eventually(lambda: len(candidates()) == 3)
         _, *followers = candidates()
-        client["settings/interval"], client["settings/title"] = "0.5", "Sales"
+        client["config/app"] = '{"title": "Sales", "interval": 0.5}'
         eventually(lambda: status(first)["title"] == status(service).get("title") == "Sales")
         assert not status(service)["is_scheduler"]
 
@@ -104,3 +107,23 @@ def test_workers_share_settings_a_scheduler_and_jobs_and_shut_down_cleanly(capfd
         assert not client.range(prefix="jobs/claims/") and not client.range(prefix="building/")
     log = capfd.readouterr().err
     assert "Traceback" not in log, log
+
+
+@pytest.mark.timeout(600)
+def test_a_worker_starts_with_the_last_good_settings_during_an_outage(tmp_path):
+    with petcd.Server(tls=True, users={"root": "secret"}) as server:
+        with (
+            server.client(namespace="shop/", timeout=WAIT_S) as client,
+            closing(Service(server, 1, tmp_path)) as service,
+        ):
+            client["config/app"] = '{"title": "Sales"}'
+            eventually(lambda: status(service).get("title") == "Sales")
+            client["config/app"] = '{"title": "Costs", "interval": -1}'
+            eventually(lambda: status(service)["states"]["settings"] == "recovering")
+            assert not status(service)["is_stale"]
+            service.process.terminate()
+            service.process.wait(WAIT_S)
+        down = SimpleNamespace(endpoint=f"https://127.0.0.1:{free_port()}", ca=server.ca)
+        with closing(Service(down, 1, tmp_path, timeout_s=0.5)) as service:
+            eventually(lambda: status(service))
+            assert (status(service)["title"], status(service)["is_stale"]) == ("Sales", True)

@@ -3,12 +3,14 @@
 `petcd.client.blocking.recipes.cache` is generated from this file.
 """
 
+import os
 from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
 from typing import Self
 from weakref import finalize
+lazy from datetime import UTC, datetime
 
 from petcd.client import errors as e
 from petcd.client.aio.items import check_callback, guard_block, guarded_exit, run_now
@@ -16,6 +18,7 @@ from petcd.client.aio.lifecycle import Stateful
 from petcd.client.aio.recipes.background import Background
 from petcd.client.aio.recipes.cache_contents import Contents
 from petcd.client.aio.recipes.cache_notifier import Notifier
+from petcd.client.aio.recipes.cache_saver import Saver
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.waiting import GRACE_S
 from petcd.client.aio.watches import Watch
@@ -82,12 +85,16 @@ class Cache[V](Mapping[str, V], Stateful):
         *,
         on_change: Callable[[list[Event[V]]], object] | None = None,
         keep_last_good: bool = False,
+        file: str | os.PathLike[str] | None = None,
     ) -> None:
         check_callback("on_change", on_change)
+        if file is not None and not os.fspath(file):
+            raise e.invalid("file is empty; pass a path, or None for a cache without a file")
+        path = None if file is None else os.path.abspath(file)
         self._context = context
         self._prefix = prefix
         self._new_copy = partial(
-            _Copy, context, prefix, on_change=on_change, keep_last_good=keep_last_good
+            _Copy, context, prefix, on_change=on_change, keep_last_good=keep_last_good, path=path
         )
         self._copy: _Copy[V] = self._new_copy(changes=0)
         self._starting = context.io.lock()
@@ -102,6 +109,18 @@ class Cache[V](Mapping[str, V], Stateful):
     def bad_values(self) -> dict[str, e.BadValue]:
         """The keys whose stored values the codec rejects, each with its error."""
         return self._current().bad_values.copy()
+
+    @property
+    def stale(self) -> bool:
+        """Whether the cache is known to receive no changes: it has started from its file, has lost
+        its watch, or is closed."""
+        return self.stale_since is not None
+
+    @property
+    def stale_since(self) -> datetime | None:
+        """When the stale contents were saved or stopped being updated. `None` unless `stale`."""
+        since_s = self._loaded().stale_since_s
+        return None if since_s is None else datetime.fromtimestamp(since_s, UTC)
 
     @property
     def skipped(self) -> int:
@@ -232,7 +251,8 @@ class Cache[V](Mapping[str, V], Stateful):
         """Load the keys and keep them up to date, unless the cache is already doing so.
 
         Raises:
-            ClientError: The keys could not be read within the client's timeout.
+            ClientError: The keys could not be read within the client's timeout, and the cache
+                cannot start from its file.
         """
         self._unused.dismiss()
         holder = object()
@@ -248,9 +268,8 @@ class Cache[V](Mapping[str, V], Stateful):
     async def _replace_copy(self) -> None:
         before = self._copy
         copy = self._new_copy(changes=before.changes)
-        copy.contents.apply({pair.key: pair for pair in before.contents.pairs()})
         try:
-            await copy.load()
+            await copy.begin(before)
             copy.start()
             self._copy = copy
         except BaseException:
@@ -294,6 +313,7 @@ class _Copy[V](Background):
         changes: int,
         on_change: Callable[[list[Event[V]]], object] | None,
         keep_last_good: bool,
+        path: str | None,
     ) -> None:
         super().__init__(context, f"the cache of {prefix!r}")
         self.contents: Contents[V] = Contents(context.io)
@@ -304,43 +324,81 @@ class _Copy[V](Background):
         self.notifier = (
             None if on_change is None else Notifier(context, self.what, self.contents, on_change)
         )
+        self.stale_since_s: float | None = None
+        self._saver = None if path is None else Saver(context, self.what, prefix, path)
+        self._helpers = [each for each in (self.notifier, self._saver) if each is not None]
         self._prefix = prefix
         self._keep_last_good = keep_last_good
 
     def status(self) -> Status:
-        """Also report bad values, and the failures of `on_change`."""
+        """Also report bad values, and the failures of `on_change` and of the file."""
         state, error = super().status()
         if state != "running":
             return state, error
         error = next(iter(self.bad_values.copy().values()), None)
-        if error is None and self.notifier is not None:
-            error = self.notifier.status()[1]
+        for helper in self._helpers:
+            error = error or helper.status()[1]
         return "running" if error is None else "recovering", error
 
     def start(self) -> None:
-        """Also start the calls of `on_change`."""
+        """Also start the calls of `on_change`, and the writes of the file."""
         super().start()
-        if self.notifier is not None:
-            self.notifier.start()
+        for helper in self._helpers:
+            helper.start()
 
     def resume(self) -> None:
-        """Also resume the calls of `on_change`."""
+        """Also resume the calls of `on_change`, and the writes of the file."""
         super().resume()
-        if self.notifier is not None:
-            self.notifier.resume()
+        for helper in self._helpers:
+            helper.resume()
+
+    def report(self, error: e.ClientError) -> None:
+        """Also mark the contents as stale."""
+        self._mark_stale()
+        super().report(error)
+
+    def _mark_stale(self) -> None:
+        if self.stale_since_s is None:
+            self.stale_since_s = self.io.wall_time()
 
     def end(self) -> None:
         """Also end the calls of `on_change`, and wake the callers that wait for a change."""
         super().end()
-        if self.notifier is not None:
-            self.notifier.end()
+        self._mark_stale()
+        for helper in self._helpers:
+            helper.end()
         self._notify()
 
     async def stop(self, until: float) -> None:
-        """Also wait for a call of `on_change` that is running."""
+        """Also wait for a call of `on_change` that is running, and for the file's last write."""
         await super().stop(until)
-        if self.notifier is not None:
-            await self.notifier.stop(until)
+        for helper in self._helpers:
+            await helper.stop(until)
+
+    async def begin(self, before: _Copy[V]) -> None:
+        """Load the keys, or during an outage, serve the file. Raises ClientError.
+
+        The file and the contents `before` a restart supply the last good values.
+        """
+        saved = None if self._saver is None else await self._saver.read()
+        if saved is not None and not before.has_run:
+            codec = self._context.view.codec
+            self._store([Event("put", KeyValue(pair, codec)) for pair in saved.pairs])
+        elif self._saver is not None and before._saver is not None:
+            self._saver.good.apply({pair.key: pair for pair in before._saver.good.pairs()})
+        self.contents.apply({pair.key: pair for pair in before.contents.pairs()})
+        try:
+            await self.load()
+        except e.ClientError as error:
+            if saved is None or not e.is_transient(error):
+                raise
+            self.revision = before.revision or saved.revision
+            self.stale_since_s = before.stale_since_s if before.has_run else saved.time_s
+            self.running()
+            self.report(error)
+            LOGGER.error("%s starts with the stale values of its file: %s", self.what, error)
+        if self._saver is not None:
+            await self._saver.save()
 
     async def load(self) -> None:
         """Read all keys, and apply their differences from the last contents as one change."""
@@ -354,18 +412,22 @@ class _Copy[V](Background):
             events.append(Event("delete", deleted))
         changes = self._store(events)
         is_reload = self.has_run
+        self.stale_since_s = None
         self.running()
         self._announce(changes if is_reload else [], revision)
 
     def _store(self, events: list[Event[V]]) -> list[Event[V]]:
         """Apply `events` atomically, and return those that have changed the contents."""
-        changes = []
+        changes, good = [], {}
         for event in events:
             previous = self.contents.latest(event.key)
-            is_served = self._validate(event) or not self._keep_last_good
-            if is_served and previous != _pair_after(event):
+            if is_good := self._validate(event):
+                good[event.key] = _pair_after(event)
+            if (is_good or not self._keep_last_good) and previous != _pair_after(event):
                 changes.append(Event(event.kind, event.kv, previous))
         self.contents.apply({event.key: _pair_after(event) for event in changes})
+        if self._saver is not None:
+            self._saver.good.apply(good)
         return changes
 
     def _validate(self, event: Event[V]) -> bool:
@@ -387,6 +449,8 @@ class _Copy[V](Background):
         self.revision = revision
         if changes and self.notifier is not None:
             self.notifier.add(changes)
+        if self._saver is not None:
+            self._saver.note_current(revision)
         self._notify()
 
     async def _read(self) -> tuple[list[KeyValue[V]], int]:

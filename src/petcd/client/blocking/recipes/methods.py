@@ -4,6 +4,7 @@
 
 from collections.abc import Callable
 from math import inf
+from os import PathLike
 from typing import Any, overload
 
 from petcd.client.codecs import Codec, to_bytes
@@ -382,6 +383,7 @@ class Recipes[V]:
         codec: None = None,
         on_change: Callable[[list[Event[V]]], object] | None = None,
         keep_last_good: bool = False,
+        file: str | PathLike[str] | None = None,
     ) -> Cache[V]: ...
 
     @overload
@@ -392,6 +394,7 @@ class Recipes[V]:
         codec: Codec[W],
         on_change: Callable[[list[Event[W]]], object] | None = None,
         keep_last_good: bool = False,
+        file: str | PathLike[str] | None = None,
     ) -> Cache[W]: ...
 
     def cache(
@@ -401,6 +404,7 @@ class Recipes[V]:
         codec: Codec[Any] | None = None,
         on_change: Callable[[list[Event[Any]]], object] | None = None,
         keep_last_good: bool = False,
+        file: str | PathLike[str] | None = None,
     ) -> Cache[Any]:
         """Create a local cache of the keys with a prefix, kept up to date by a watch.
 
@@ -415,6 +419,8 @@ class Recipes[V]:
                 `async`.
             keep_last_good: If the codec rejects a value, keep serving the key's previous value, or
                 omit the key if it has none. By default, reading the key raises the error.
+            file: Keep the last good values in this file, which only its owner can read. If the
+                cluster is unreachable at the start, the cache serves the file, and is `stale`.
 
         Returns:
             A read-only mapping from full keys to values. With the asyncio client, enter it as a
@@ -427,7 +433,7 @@ class Recipes[V]:
             ```
         """
         context = self._recipe_context().using(codec)
-        return Cache(context, prefix, on_change=on_change, keep_last_good=keep_last_good)
+        return Cache(context, prefix, on_change=on_change, keep_last_good=keep_last_good, file=file)
 
     @overload
     def queue(
