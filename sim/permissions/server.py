@@ -9,6 +9,7 @@ from petcd.api.console.lookups import Lookups
 from petcd.api.interceptors import intercepted
 from petcd.api.interceptors.leader_gate import Gate
 from petcd.api.v3.election import ElectionService
+from petcd.api.v3.history import HistoryService
 from petcd.api.v3.lock import LockService
 from petcd.api.v3.lock_queue import Queues
 from petcd.api.v3.observation import Observations
@@ -100,6 +101,7 @@ class Server(StaticCluster):
         engine, host, router = self.engine, self.engine.runtime, Router()
         queues, lookups = Queues(engine.watches.hub, host), Lookups(host)
         observations, gate = Observations(queues), Gate(host, 1.0, engine.context.log.warn)
+        HistoryService(host).register(router)
         LockService(queues).register(router)
         ElectionService(queues, observations).register(router)
         serve_unary(

@@ -6,6 +6,7 @@ script records nothing that differs between two fresh servers.
 
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import petcd
@@ -61,6 +62,9 @@ async def single_keys(client: petcd.AsyncClient, note: Note) -> None:
     note(await client.delete("a", previous=True))
     note(await client.delete("a"))
     note(await client.delete(prefix=""))
+    with suppress(petcd.errors.Unimplemented):  # by etcd
+        changes = await client.history("a")
+        assert [change.value for change in changes] == [None, "4", "2", "1"], changes
 
 
 async def ranges(client: petcd.AsyncClient, note: Note) -> None:
