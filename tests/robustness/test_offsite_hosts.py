@@ -52,6 +52,6 @@ def test_the_loss_of_all_hosts_is_recovered_from_the_destination_alone(tmp_path:
         # The lost hosts return as a second cluster, which shares no address with the new one.
         for host in old:
             host.power_on()
-        critical = "{ petcd doctor -wjson; [ $? = 2 ]; } >/tmp/report; grep -E"
+        critical = "petcd doctor -wjson >/tmp/report || [ $? = 2 ]; grep -E"
         cluster.hosts["h4"].wait_for(f"{critical} 'second cluster.*10.0.0.1:2380' /tmp/report")
         cluster.hosts["h1"].wait_for(f"{critical} 'second cluster.*10.0.0.4:2380' /tmp/report")
