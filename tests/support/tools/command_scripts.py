@@ -39,6 +39,8 @@ SCRIPTS = {
         ("petcd load keys.jsonl", ""),
         ("petcd ctl get /saved/a", "/saved/a\n1"),
         ("petcd diff keys.jsonl keys.jsonl", ""),
+        ("echo 'a: no' >a.yaml; echo 'b = 0o7' >b.toml; echo C=1 >c.env", ""),
+        ("petcd config apply --prefix /applied --yes a.yaml b.toml c.env", "3 to add"),
     ],
     "messages": [
         ("petcd queue push mails hello", ""),
