@@ -6,6 +6,7 @@ and load another version's code after an upgrade.
 
 import asyncio
 import re
+import subprocess
 import sys
 from contextlib import closing
 from urllib.request import Request, urlopen
@@ -73,3 +74,22 @@ def test_a_serving_member_imports_nothing(has_tls: bool) -> None:
         send_requests(member, tls_url)
         assert member.stop() == 0
         assert imports_of(member) == at_start
+
+
+@pytest.mark.parametrize(
+    ("module", "words"), [("member", []), ("gateway", ["gateway"]), ("grpc_proxy", ["grpc-proxy"])]
+)
+def test_garbage_collection_never_scans_a_programs_modules(module: str, words: list[str]) -> None:
+    probe = f"""
+import atexit, gc, sys
+from petcd.cli import etcd
+
+@atexit.register
+def report():
+    run = sys.modules["petcd.cli.etcd_{module}"].run
+    print("scanned:", any(each is run for each in gc.get_objects()))
+
+etcd.main()
+"""
+    output = subprocess.check_output([sys.executable, "-c", probe, *words, "--help"], text=True)
+    assert output.splitlines()[-1] == "scanned: False"

@@ -11,6 +11,7 @@ import gc
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 
 from petcd.server.process.process_name import show_as_etcd
 lazy from petcd.cli import etcd_gateway, etcd_grpc_proxy, etcd_member
@@ -31,11 +32,12 @@ def permanent_objects() -> Iterator[None]:
 
 
 def _import_program(arguments: list[str]) -> Callable[[], int]:
+    """Reading `run` resolves the lazy import now. A lambda would defer the import."""
     if arguments[:1] == ["gateway"]:
-        return lambda: etcd_gateway.run(arguments[1:])
+        return partial(etcd_gateway.run, arguments[1:])
     if arguments[:1] == ["grpc-proxy"]:
-        return lambda: etcd_grpc_proxy.run(arguments[1:])
-    return lambda: etcd_member.run(arguments)
+        return partial(etcd_grpc_proxy.run, arguments[1:])
+    return partial(etcd_member.run, arguments)
 
 
 def run(arguments: list[str]) -> int:
