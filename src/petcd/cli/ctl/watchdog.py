@@ -6,8 +6,8 @@ signals do not end it.
 """
 
 import subprocess
-import sys
 
+from petcd.base.own_python import python_command
 lazy from petcd.base.process_trees import terminate_all
 
 GRACE_S = 2.0
@@ -26,7 +26,7 @@ class Watchdog:
 
     def __init__(self, marker: str) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-P", "-c", _PROGRAM, marker],
+            [*python_command(), "-c", _PROGRAM, marker],
             bufsize=0,
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,

@@ -7,12 +7,12 @@ with the event loop for the GIL, and its memory would count against the member's
 import errno
 import os
 import shutil
-import sys
 import threading
 import time
 from collections.abc import Callable
 from tempfile import TemporaryDirectory
 
+from petcd.base.own_python import python_command
 from petcd.base.reasons import BACKUP_FILES_BAD, SCRATCH_UNWRITABLE, STORAGE_FAILED
 from petcd.server.config.backup_flags import BackupConfig
 from petcd.server.observability.conditions import end_condition
@@ -122,7 +122,8 @@ class Verifier:
         nice = shutil.which("nice")
         return [
             *([nice] if nice else []),
-            *(sys.executable, "-P", "-m", "petcd.cli.petcd", "backup", "verify"),
+            *python_command(),
+            *("-m", "petcd.cli.petcd", "backup", "verify"),
             f"--scratch-dir={scratch}",
             *([f"--key-file={config.key_file}"] if config.key_file else []),
             os.path.abspath(config.directory),
