@@ -73,10 +73,10 @@ class Started:
         return self.process.returncode, time.monotonic() - started, errors
 
 
-def failed_start(*arguments, **environment):
+def failed_start(*arguments, wrapper=(), **environment):
     """(exit code, standard error) of a start that must fail."""
     done = subprocess.run(
-        [*COMMAND, *arguments],
+        [*wrapper, *COMMAND, *arguments],
         capture_output=True,
         text=True,
         timeout=30,
@@ -153,10 +153,11 @@ def test_a_file_in_place_of_the_directory_is_reported(tmp_path):
     assert code == 1 and str(tmp_path / "d") in errors
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root can write to a read-only directory")
 def test_a_read_only_directory_is_reported(tmp_path):
     (tmp_path / "ro").mkdir(mode=0o500)
-    code, errors = failed_start(*flags(tmp_path / "ro" / "d", free_port()))
+    # With this capability, root can write to any directory.
+    wrapper = () if os.geteuid() else ("setpriv", "--bounding-set=-dac_override")
+    code, errors = failed_start(*flags(tmp_path / "ro" / "d", free_port()), wrapper=wrapper)
     assert code == 1 and "ermission denied" in errors
 
 

@@ -3,7 +3,9 @@
 import os
 import subprocess
 import sys
+from contextlib import nullcontext
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 
@@ -18,6 +20,7 @@ from petcd.storage.errors import (
     WalLocked,
 )
 from petcd.storage.wal.log import Wal
+from tests.support.harness.shared_group import USER, as_user
 
 
 @pytest.fixture
@@ -155,12 +158,12 @@ def test_a_file_in_the_way_is_a_clear_error(path: str) -> None:
     assert str(error.value).startswith(f"data directory {path} cannot be used: ")
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root can write to a read-only directory")
-def test_a_read_only_parent_is_a_clear_error(tmp_path: Path) -> None:
-    os.chmod(tmp_path, 0o500)
-    with pytest.raises(DataDirUnusable, match="Permission denied"):
-        DataDir(path=str(tmp_path / "x.etcd"))
-    os.chmod(tmp_path, 0o700)
+def test_a_read_only_parent_is_a_clear_error() -> None:
+    unprivileged = nullcontext() if os.geteuid() else as_user(USER)
+    with TemporaryDirectory() as parent:
+        os.chmod(parent, 0o555)
+        with unprivileged, pytest.raises(DataDirUnusable, match="Permission denied"):
+            DataDir(path=f"{parent}/x.etcd")
 
 
 def test_the_original_of_a_recovery_is_accepted_once_the_member_is_set_aside(

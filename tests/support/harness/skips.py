@@ -8,7 +8,6 @@ import pytest
 PERMITTED = {
     "not with etcd ": "the test runs with the etcd versions to which it applies",
     "does not apply: ": "a generated combination of parameters has no meaning",
-    "root can write to a read-only directory": "CI runs as root, and developers run the test",
     "run `./dev kubernetes`": "the release tier runs the test",
     "run `.ci/run hosts`": "that part of the full tier runs the test",
     "only regenerates ": "the test rewrites a stored file on request",
