@@ -108,7 +108,6 @@ nav:
       - Compatibility: reference/compatibility.md
       - Differences from etcd: reference/differences.md
       - v2 API: reference/v2.md
-      - Membership rules: reference/membership.md
       - Rollouts: reference/rollouts.md
       - Data directory: reference/data-directory.md
       - Backup format: reference/backup-format.md

@@ -1,4 +1,4 @@
-"""The costs that may grow faster than their result, and why. The sizing page has this table."""
+"""The costs that may grow faster than their result, for contributing/member-limits.md."""
 
 from typing import NamedTuple
 

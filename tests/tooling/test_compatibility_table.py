@@ -21,7 +21,7 @@ from petcd.server.config.flag_table import SECTIONS
 from petcd.wire.routes import ANY_METHOD, ROUTES, V2_OTHER
 from petcd.wire.rpcs import RPCS, Rpc
 
-REFERENCE = Path(__file__).resolve().parents[2] / "docs" / "reference"
+ROOT = Path(__file__).resolve().parents[2]
 SUPPORT_LABELS = {
     Support.USED: "Note:",
     Support.NO_EFFECT: "**Accepted and ignored:**",
@@ -109,20 +109,20 @@ def route_table() -> list[str]:
 
 
 GENERATED = {
-    "routes": ("compatibility.md", route_table()),
-    "rpcs": ("compatibility.md", rpc_table()),
-    "flags": ("flags.md", flag_tables()),
-    "petcd": ("commands.md", command_table(PETCD)),
-    "commands": ("commands.md", command_table(ETCDCTL)),
-    "commands-2": ("commands.md", command_table(SET_2)),
-    "etcdutl": ("commands.md", command_table(ETCDUTL)),
+    "routes": ("contributing/api-rules.md", route_table()),
+    "rpcs": ("contributing/api-rules.md", rpc_table()),
+    "flags": ("docs/reference/flags.md", flag_tables()),
+    "petcd": ("docs/reference/commands.md", command_table(PETCD)),
+    "commands": ("docs/reference/commands.md", command_table(ETCDCTL)),
+    "commands-2": ("docs/reference/commands.md", command_table(SET_2)),
+    "etcdutl": ("docs/reference/commands.md", command_table(ETCDUTL)),
 }
 
 
 @pytest.mark.parametrize("marker", GENERATED)
 def test_a_generated_table_is_current(marker: str) -> None:
     name, lines = GENERATED[marker]
-    page = REFERENCE / name
+    page = ROOT / name
     begin, end = f"<!-- {marker}:begin -->", f"<!-- {marker}:end -->"
     before, rest = page.read_text().split(begin)
     current, after = rest.split(end)

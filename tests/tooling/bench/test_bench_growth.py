@@ -60,10 +60,10 @@ def test_an_undeclared_cost_is_flagged_if_it_outgrows_its_result_three_times(
     assert flagged(dimension, cells) == [case] * is_flagged
 
 
-def test_the_sizing_page_states_every_declared_cost() -> None:
+def test_the_page_of_limits_states_every_declared_cost() -> None:
     for each in DECLARED:
         assert set(each.cases) <= set(CASES) and set(each.dimensions) <= set(SMALL), each
-    page = ROOT / "docs/operating/sizing.md"
+    page = ROOT / "contributing/member-limits.md"
     if os.environ.get("PETCD_REWRITE"):
         write_between_marks(page, table(), "growth")
     assert table() in page.read_text(), "run this test with PETCD_REWRITE=1"
