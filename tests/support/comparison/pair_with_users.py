@@ -143,7 +143,8 @@ class PairWithUsers(Pair):
         if step.path.startswith(AUTH) and self.last is not None:
             if self._is_signing:
                 self._compare_old_tokens()
-            self.watches.check(self._may_watch)
+            changed = step.request.name if step.path.endswith("UserChangePassword") else None
+            self.watches.check(lambda watch: watch.who != changed and self._may_watch(watch))
         return petcd, etcd
 
     # -- asking -----------------------------------------------------------------------------------
