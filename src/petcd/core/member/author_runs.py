@@ -24,8 +24,8 @@ class AuthorRuns:
         self._backend = backend
         self._author = b""  # of the revisions after `_recorded`; empty between batches
         self._recorded = 0
-        # What an entry must have to continue the run. None if no entry can continue it.
-        self._stamp: bytes | None = None
+        # What an entry must have to continue the run. Empty if no entry can continue it.
+        self._stamp = b""
         self._who: Identity | None = None
 
     def begin_entry(
@@ -33,8 +33,7 @@ class AuthorRuns:
     ) -> None:
         """Attribute the next revisions to the entry `data`, which runs as `who`."""
         may_be_expiry = is_revocation or is_v2
-        stamp = stamp_of(data)
-        if who is self._who and stamp == self._stamp and not may_be_expiry:
+        if self._stamp and data.endswith(self._stamp) and who is self._who and not may_be_expiry:
             return
         self._record()
         user: str | None = "" if who is None else who.user
@@ -43,14 +42,14 @@ class AuthorRuns:
         elif is_revocation and user == _ROOT and not has_mark(data, CLIENT_MARK):
             user = None  # etcd writes an expiry exactly like a revocation by root.
         self._author = encode_author(proposal_ms(data), user)
-        self._stamp = None if may_be_expiry else stamp
+        self._stamp = b"" if may_be_expiry else stamp_of(data)
         self._who = who
 
     def end_batch(self, is_entry_unfinished: bool) -> None:
         """Store the authors of all complete revisions. Must precede a commit or a snapshot."""
         self._record()
         if not is_entry_unfinished:
-            self._author, self._stamp = b"", None
+            self._author = self._stamp = b""
 
     def _record(self) -> None:
         revision = self._store.revision
