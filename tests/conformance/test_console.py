@@ -306,7 +306,7 @@ def test_an_export_has_the_petcd_dump_format_and_can_be_imported(
     page.click("Files", "nav a")
     page.click("Save as a file")
     saved = str(page.wait("window.file?.text()"))
-    head, lease, *pairs, end = (lines.read(text, 3) for text in saved.splitlines())
+    head, lease, *pairs, end = (lines.read(text, 3) for text in saved.encode().splitlines())
     assert (type(head), type(lease), end) == (lines.Head, lines.Lease, lines.End())
     assert pairs == [lines.Pair(b"job", b"x", lease.id), lines.Pair(b"text", "ß\n".encode())]
     petcd_client.delete(prefix="")

@@ -334,7 +334,8 @@ def test_a_folder_is_copied_and_exported(page: Browser, petcd_client: Client) ->
     page.click("Close", "dialog button")
     page.run("URL.createObjectURL = (file) => { window.file = file; return 'data:,' }")
     page.click("Export", ".folder button")
-    saved = [lines.read(text, 3) for text in str(page.wait("window.file?.text()")).splitlines()]
+    exported = str(page.wait("window.file?.text()")).encode()
+    saved = [lines.read(text, 3) for text in exported.splitlines()]
     assert [line for line in saved if isinstance(line, lines.Pair)] == [
         lines.Pair(b"a/held", b"new"),
         lines.Pair(b"a/old", b"new"),
