@@ -16,6 +16,8 @@ import petcd
 from petcd.cli import etcdutl, petcd_runner
 from petcd.core.member.apply import PUT
 from petcd.core.member.meta import save_applied, save_conf_state
+from petcd.core.mvcc import authors
+from petcd.core.mvcc.revision import row_key
 from petcd.core.raft.types import ConfState, Entry, EntryType, HardState
 from petcd.server.start.etcd_directory import read_etcd_member
 from petcd.storage.bbolt.reader import BoltFile
@@ -131,6 +133,22 @@ def test_a_salvage_that_loses_the_auth_setting_stays_closed(
     assert ran.code == 1 and "lost: row 'authEnabled'" in ran.out
     with BoltFile(str(saved)) as file:
         assert file.get(b"auth", b"authEnabled") == b"\1"
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_a_salvage_that_loses_a_revision_drops_the_authors(
+    after_power_cut: Path, tmp_path: Path, is_lost: bool
+) -> None:
+    database, saved = after_power_cut / DATABASE, tmp_path / "saved.db"
+    with closing(LmdbBackend(str(database))) as backend:
+        backend.put(b"key", row_key(2, 0), b"newest row")
+        authors.record(backend, 2, 2, authors.encode_author(5, "ann"))
+        backend.commit()
+    if is_lost:
+        database.write_bytes(database.read_bytes().replace(b"newest row", b"newest rot"))
+    run(etcdutl, "snapshot", "salvage", saved, "--data-dir", after_power_cut)
+    with BoltFile(str(saved)) as file:
+        assert authors.author_of(file, 2) == ((0, None) if is_lost else (5, "ann"))
 
 
 def test_the_wal_of_a_killed_etcd_is_included(tmp_path: Path) -> None:

@@ -4,6 +4,7 @@ import pytest
 
 from petcd.proxy.grpc.namespace import Namespace
 from petcd.wire.election import CampaignResponse, LeaderKey, ResignRequest
+from petcd.wire.history import CHANGES, ChangesRequest, ChangesResponse, KeyChange
 from petcd.wire.kv import (
     Compare,
     DeleteRangeRequest,
@@ -54,6 +55,14 @@ def test_ranges_stay_in_the_namespace_and_an_empty_key_stays_invalid(
     for path, kind in ((b"Range", RangeRequest), (b"DeleteRange", DeleteRangeRequest)):
         request = sent(KV + path, kind(key=key, range_end=end))
         assert (request.key, request.range_end) == (inner_key, inner_end)
+
+
+def test_a_history_stays_in_the_namespace():
+    request = sent(CHANGES, ChangesRequest(key=b"\0", range_end=b"\0"))
+    assert (request.key, request.range_end) == (b"ns/\0", b"ns0")
+    change = KeyChange(kv=KeyValue(key=b"ns/a"), prev_kv=KeyValue(key=b"ns/a"))
+    [change] = on_response(CHANGES, ChangesResponse(changes=[change])).changes
+    assert change.kv.key == change.prev_kv.key == b"a"
 
 
 def test_a_namespace_at_the_end_of_all_keys_has_no_end():
