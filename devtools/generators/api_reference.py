@@ -1,15 +1,14 @@
-"""Generates docs/python/api.md from the signatures and docstrings of the public classes.
+"""Generates docs/python/api.md, an index of the public classes and their methods.
 
-The file has one line for each method, so that it is readable in a checkout. This module is also a
-MkDocs hook: on the site, mkdocstrings renders the same classes with their complete docstrings.
+This module is also a MkDocs hook: on the site, mkdocstrings renders the same classes with their
+signatures and complete docstrings.
 """
 
 import inspect
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from pkgutil import resolve_name
-from typing import Any
 
 import petcd
 
@@ -32,32 +31,18 @@ INTERNAL = (
     *("feed_from", "check_open", "describe", "during", "explain", "below"),
     *("what", "writer", "messages"),
 )
-# The classes that an application constructs. A client or a server returns the others.
-CONSTRUCTED = ("Client", "Tls", "Key", "Get", "Put", "Delete", "Txn", "Server")
 
 
-def _summary(documented: object) -> str:
-    return " ".join((inspect.getdoc(documented) or "").split("\n\n")[0].split())
-
-
-def _parameters(function: Callable[..., object]) -> str:
-    """Format the parameters with their defaults, and without `self` and the annotations."""
-    parameters = inspect.signature(function).parameters.values()
-    bare = [each.replace(annotation=each.empty) for each in parameters if each.name != "self"]
-    text = str(inspect.Signature(bare))
-    return text.replace(repr(petcd.TEXT), "TEXT").replace("Ellipsis", "...")
-
-
-def _members(cls: type) -> dict[str, Any]:
-    """Return the public methods and properties that petcd defines, in source order."""
+def _members(cls: type) -> list[str]:
+    """Return the names of the public methods and properties that petcd defines, in source order."""
     bases = [base for base in cls.__mro__ if base.__module__.startswith("petcd")]
     members = {name: inspect.getattr_static(cls, name) for base in bases for name in vars(base)}
-    return {
-        name: getattr(cls, name)
+    return [
+        name
         for name, member in members.items()
         if not name.startswith("_") and name not in INTERNAL
         if inspect.isfunction(member) or isinstance(member, property | classmethod)
-    }
+    ]
 
 
 def _fields(cls: type) -> list[str]:
@@ -67,46 +52,31 @@ def _fields(cls: type) -> list[str]:
     return [name for name in names if not name.startswith("_") and name not in INTERNAL]
 
 
-def _markdown(name: str) -> Iterator[str]:
+def _markdown(name: str) -> str:
     cls = resolve_name(f"petcd:{name}")
-    yield f"### `petcd.{name}`"
-    if not inspect.isclass(cls):
-        yield f"`{cls}`"
-        return
-    yield _summary(cls)
-    if name in CONSTRUCTED:
-        yield f"`{name}{_parameters(cls)}`"
-    given = inspect.signature(cls).parameters if name in CONSTRUCTED else ()
-    if fields := [field for field in _fields(cls) if field not in given]:
-        yield f"Attributes: {', '.join(f'`{field}`' for field in fields)}."
-    members = _members(cls)
-    if {"state", "error"} <= members.keys():
-        del members["state"], members["error"]
-        yield "Has the properties [`state` and `error`](recipes.md#states-and-error-recovery)."
-    if members:
-        yield "\n".join(
-            f"* `{label}{_parameters(member) if callable(member) else ''}`: {_summary(member)}"
-            for label, member in members.items()
-        )
+    members = [*_fields(cls), *_members(cls)] if inspect.isclass(cls) else []
+    listed = ", ".join(f"`{member}`" for member in members)
+    return f"* `petcd.{name}`: {listed}".removesuffix(": ")
 
 
-def _directive(name: str) -> Iterator[str]:
-    yield f'::: petcd.{name}\n    options:\n      filters: ["!^_", "!^({"|".join(INTERNAL)})$"]'
+def _directive(name: str) -> str:
+    filters = f'["!^_", "!^({"|".join(INTERNAL)})$"]'
+    return f"::: petcd.{name}\n    options:\n      filters: {filters}\n"
 
 
-def render(page: str, describe: Callable[[str], Iterator[str]] = _markdown) -> str:
+def render(page: str, describe: Callable[[str], str] = _markdown) -> str:
     """Return `page` with its generated part replaced."""
     blocks = [page[: page.index(BEGIN)] + BEGIN]
     for title, names in SECTIONS.items():
-        blocks += [f"## {title}", *(block for name in names.split() for block in describe(name))]
+        blocks += [f"## {title}", "\n".join(map(describe, names.split()))]
     return "\n\n".join(blocks) + "\n"
 
 
 def on_page_markdown(markdown: str, **_: object) -> str:
-    """Replace the summaries with mkdocstrings directives while MkDocs builds the site."""
+    """Replace the index with mkdocstrings directives while MkDocs builds the site."""
     if BEGIN not in markdown:
         return markdown
-    return "\n".join([render(markdown, _directive), "## Exceptions\n", *_directive("errors")])
+    return "\n".join([render(markdown, _directive), "## Exceptions\n", _directive("errors")])
 
 
 if __name__ == "__main__":

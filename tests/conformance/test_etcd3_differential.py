@@ -127,7 +127,7 @@ def test_a_declared_difference_exists(reports, row: str) -> None:
 
 
 def test_the_page_lists_exactly_the_declared_differences() -> None:
-    page = (ROOT / "docs" / "python" / "etcd3.md").read_text()
+    page = (ROOT / "contributing" / "client-behavior.md").read_text()
     section = page.partition("### Differences\n")[2].partition("\n#")[0]
     _, _, *rows = re.findall(r"^\| (.+?) \|", section, re.MULTILINE)
     assert rows == list(DECLARED["DIFFERENCES"])

@@ -64,9 +64,6 @@ def command_rows(group: Group, path: tuple[str, ...] = ()) -> list[str]:
         below = (*path, child.name)
         if isinstance(child, Entry):
             rows.append(f"| `{' '.join(below)}` | {cell(child.summary)} |")
-        elif child.name in ("auth", "role", "user"):  # Their summaries only repeat their names.
-            names = ", ".join(f"`{each.name}`" for each in child.entries)
-            rows.append(f"| `{child.name}` | {cell(child.summary).rstrip('.')}: {names} |")
         else:
             rows += command_rows(child, below)
     return rows
@@ -74,6 +71,15 @@ def command_rows(group: Group, path: tuple[str, ...] = ()) -> list[str]:
 
 def command_table(root: Group) -> list[str]:
     return ["| Command | Description |", "| --- | --- |", *sorted(command_rows(root))]
+
+
+def command_names(root: Group) -> list[str]:
+    """List the commands without descriptions, for the command sets that are etcd's."""
+    names = []
+    for child in sorted(root.entries, key=lambda each: each.name):
+        below = [] if isinstance(child, Entry) else [f"`{each.name}`" for each in child.entries]
+        names.append(f"`{child.name}`" + (f" ({', '.join(below)})" if below else ""))
+    return [", ".join(names)]
 
 
 def rpc_table() -> list[str]:
@@ -113,8 +119,8 @@ GENERATED = {
     "rpcs": ("contributing/api-rules.md", rpc_table()),
     "flags": ("docs/reference/flags.md", flag_tables()),
     "petcd": ("docs/reference/commands.md", command_table(PETCD)),
-    "commands": ("docs/reference/commands.md", command_table(ETCDCTL)),
-    "commands-2": ("docs/reference/commands.md", command_table(SET_2)),
+    "commands": ("docs/reference/commands.md", command_names(ETCDCTL)),
+    "commands-2": ("docs/reference/commands.md", command_names(SET_2)),
     "etcdutl": ("docs/reference/commands.md", command_table(ETCDUTL)),
 }
 

@@ -83,7 +83,7 @@ def test_the_api_reference_is_current_and_has_every_public_class() -> None:
         "run `./dev exec python -m devtools.generators.api_reference`"
     )
     classes = {name for name in petcd.__all__ if isinstance(getattr(petcd, name), type)}
-    described = set(re.findall(r"^### `.*\.(\w+)`$", page, re.MULTILINE))
+    described = set(re.findall(r"^\* `[\w.]+\.(\w+)`", page, re.MULTILINE))
     assert {name.removeprefix("Async") for name in classes} <= described
 
 

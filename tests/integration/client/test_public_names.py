@@ -16,7 +16,6 @@ import pytest
 import petcd
 from petcd.client.blocking import administration
 from petcd.client.blocking.client import Client
-from tests.support.docs.examples import section
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGE = (ROOT / "docs" / "python/api.md").read_text()
@@ -92,7 +91,7 @@ def test_a_type_of_results_is_on_the_page(name: str) -> None:
 def test_a_call_is_on_the_page_and_in_the_script(call: str) -> None:
     group, _, name = call.rpartition(".")
     owner = GROUPS.get(group, Client).__name__
-    assert re.search(rf"\* `{name}\b", section(PAGE, f"`petcd.{owner}`"))
+    assert re.search(rf"\* `petcd\.{owner}`:.* `{name}`", PAGE)
     assert re.search(rf"\.{re.escape(call.lstrip('.'))}\b", SCRIPT)
 
 

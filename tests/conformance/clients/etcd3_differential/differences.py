@@ -1,8 +1,8 @@
 """The intentional differences between python-etcd3 and the drop-in.
 
-Each key is the first cell of a row in the table of docs/python/etcd3.md. Each case is a call, and
-how its outcome starts with python-etcd3 and with the drop-in. The calls run in order, and leave the
-same store with both libraries.
+Each key is the first cell of a row in the last table of contributing/client-behavior.md.
+Each case is a call, and how its outcome starts with python-etcd3 and with the drop-in. The calls
+run in order, and leave the same store with both libraries.
 """
 
 TYPE, VALUE, ATTRIBUTE = "raises TypeError", "raises ValueError", "raises AttributeError"
