@@ -21,6 +21,8 @@ type Names = tuple[str, ...]
 _JSON_STRING: Final = re.compile(r'"(?:[^"\\]|\\.)*+"(\s*:)?')
 _UNUSUAL_INTEGER: Final = re.compile(r"[=\[,\s](?:\+\d|-0\b|0[xob]|-?\d+_\d)")
 """Matches wherever TOML text may have an integer that Python would print differently."""
+_SINGLE_QUOTED_BACKSLASHES: Final = re.compile(r"[^=]*=[ \t]*'(?:[^'\\]|\\[^\\])*+\\\\")
+"""python-dotenv reads these two backslashes as one. Shells and Docker Compose keep both."""
 _YAML_TAGS: Final = {
     f"tag:yaml.org,2002:{name}"
     for name in ("str", "int", "float", "bool", "null", "timestamp", "seq", "map")
@@ -82,25 +84,29 @@ def _yaml_settings(node: yaml.Node, names: Names, lines: list[str]) -> Iterator[
         raise BadText(_line(node), f"the tag {node.tag} is not supported; write the value itself")
     if isinstance(node.value, str):
         if not node.value:
-            _check_not_commented_out(node, lines)
+            _check_meant_empty(node, lines)
         yield Setting(names, node.value, _line(node))
         return
-    is_mapping = isinstance(node, yaml.MappingNode)
-    children = _members(node) if is_mapping else {str(n): x for n, x in enumerate(node.value)}
+    if isinstance(node, yaml.MappingNode):
+        children, empty = _members(node), "{}"
+    else:
+        children, empty = {str(n): x for n, x in enumerate(node.value)}, "[]"
     if names and not children:
-        yield Setting(names, "{}" if is_mapping else "[]", _line(node))
+        yield Setting(names, empty, _line(node))
     for name, child in children.items():
         yield from _yaml_settings(child, (*names, name), lines)
 
 
-def _check_not_commented_out(node: yaml.Node, lines: list[str]) -> None:
-    """Reject `color: #fff`, which YAML reads as an empty value and a comment."""
+def _check_meant_empty(node: yaml.Node, lines: list[str]) -> None:
+    """Reject `color: #fff` and `password: &x7`, which YAML reads as empty values."""
     line = "".join(lines[node.start_mark.line : node.start_mark.line + 1])
     if re.match(r"\s+#[^\s#]", line[node.start_mark.column :]):
         raise BadText(_line(node), "# starts a comment, so the value is empty; quote the value")
+    if not node.style and line.startswith("&", node.start_mark.column):
+        raise BadText(_line(node), "& starts an anchor, so the value is empty; quote the value")
 
 
-def _members(mapping: yaml.Node) -> dict[str, yaml.Node]:
+def _members(mapping: yaml.MappingNode) -> dict[str, yaml.Node]:
     """Return a mapping's values by name. Its own names override those that `<<` merges in."""
     own: dict[str, yaml.Node] = {}
     merged: dict[str, yaml.Node] = {}
@@ -110,6 +116,9 @@ def _members(mapping: yaml.Node) -> dict[str, yaml.Node]:
             raise BadText(_line(key), "a name must be text; quote a value that starts with {")
         if key.value in seen:
             raise _duplicate(key.value, _line(key), _line(seen[key.value]))
+        if mapping.flow_style and value.value == "" and not value.style:  # {size:10} or {name}
+            advice = "write {name: value} with a space, or quote a value that starts with {"
+            raise BadText(_line(key), f"{key.value!r} has no value; {advice}")
         seen[key.value] = key
         if key.value != "<<" or key.style:
             own[key.value] = value
@@ -231,6 +240,9 @@ def read_env(text: str) -> Iterator[Setting]:
         if binding.error or (binding.key is not None and binding.value is None):
             raise BadText(line, "expected NAME=VALUE, with matching quotes")
         if binding.key is not None and binding.value is not None:
+            if _SINGLE_QUOTED_BACKSLASHES.match(typed):
+                advice = r"use double quotes, and write \\ for each backslash"
+                raise BadText(line, rf"\\ in single quotes can mean one backslash or two; {advice}")
             yield Setting((binding.key,), binding.value, line)
 
 

@@ -43,6 +43,8 @@ def written(path: Path, text: str) -> Path:
             "a: &a {x: 1, y: 1}\nb: {y: 2, <<: *a}",
             {"a/x": "1", "a/y": "1", "b/x": "1", "b/y": "2"},
         ),
+        ("a.yaml", "a: &a ''\nb: {c: '', d: *a}", {"a": "", "b/c": "", "b/d": ""}),
+        (".env", r"A='a\b' # \\" + "\n" + r"B=\\c", {"A": r"a\b", "B": r"\\c"}),
         ("a.json", '{"a": null, "b": 1E3, "c": -0}', {"a": "null", "b": "1E3", "c": "-0"}),
         (
             ".env",
@@ -88,6 +90,9 @@ def test_toml_numbers_and_dates_stay_as_typed(tmp_path: Path, typed: str) -> Non
         ("a.yaml", "a: 1\nb: !vault x", ":2: the tag !vault"),
         ("a.yaml", "a: 1\nb: {{ x }}", ":2: a name must be text"),
         ("a.yaml", "a: 1\ncolor: #fff", ":2: # starts a comment"),
+        ("a.yaml", "a: 1\npassword: &x7", ":2: & starts an anchor"),
+        ("a.yaml", "a: 1\npool: {size:10}", ":2: 'size:10' has no value"),
+        ("a.yaml", "a: 1\ngreeting: {name}", ":2: 'name' has no value"),
         ("a.yaml", "a: 1\n\tb: 2", ":2: "),
         ("a.yaml", "a: 1\nb: \x01", ":2: "),
         ("a.yaml", "a: &a [*a]", "in a cycle"),
@@ -107,6 +112,7 @@ def test_toml_numbers_and_dates_stay_as_typed(tmp_path: Path, typed: str) -> Non
         ("a.env", "A=1\n\n\nA=2", r":4: A is already set at .*a.env:1"),
         ("a.env", "A=1\nB\n", ":2: expected NAME=VALUE"),
         ("a.env", 'A=1\nB="open\n', ":2: expected NAME=VALUE"),
+        ("a.env", "A=1\n" + r"B='a\b\\c'", ":2: .* one backslash or two"),
         ("a.ini", "a=1", "unknown format"),
     ],
 )
