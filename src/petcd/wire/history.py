@@ -45,9 +45,13 @@ class ChangesResponse(Message):
     """One page of changes.
 
     `next_revision` and `next_sub_end` select the next page, and are 0 at the end of the list.
+    The history is complete after `compact_revision`, which is 0 without a compaction.
+    `compact_time_ms` is the time of that revision, or 0 if unknown.
     """
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     changes: list[KeyChange] = field(2, KeyChange, REPEATED)
     next_revision: int = field(3, INT64)
     next_sub_end: int = field(4, INT64)
+    compact_revision: int = field(5, INT64)
+    compact_time_ms: int = field(6, INT64)

@@ -160,6 +160,20 @@ def test_rollback_returns_to_a_time_only_if_the_history_is_complete(tmp_path: Pa
         assert ran.code == 1 and f"pass --to {site.revision - 1}" in ran.err
 
 
+def test_rollback_returns_to_a_time_after_the_compacted_revision(tmp_path: Path) -> None:
+    with petcd.Server() as server, server.client() as client:
+        site = ConfigSite(client, server.endpoint, tmp_path, "/app/")
+        site.apply({"a": "1", "b": "1"})
+        client.delete("/app/b")
+        compacted = client.put("/other", "1").revision
+        moment = datetime.now(UTC)
+        wait_until(lambda: datetime.now(UTC) > moment + timedelta(milliseconds=2), "a later time")
+        site.apply({"a": "2", "c": "1"})
+        client.compact(compacted, physical=True)
+        assert site.run("rollback", "--yes", "--to", moment.isoformat()).code == 0
+        assert site.content() == {"a": "1"}
+
+
 def dump_of(values: dict[str, str]) -> bytes:
     lines = [{"key": key, "value": value} for key, value in values.items()]
     lines = [{"dump": 1, "api": 3, "revision": 1, "time": ""}, *lines, {"end": True}]

@@ -26,9 +26,10 @@ def run(session: Session) -> None:
     key, is_prefix = os.fsencode(session.args[0]), flags.boolean("prefix")
     limit = flags.integer("limit")
     try:
-        changes = open_cluster(session).history(key, is_prefix=is_prefix, limit=limit or None)
+        pages = open_cluster(session).history(key, is_prefix=is_prefix, limit=limit or None)
     except Unimplemented:
         raise CommandError(ERROR, "history needs a member with petcd 0.8.0 or later") from None
+    changes = pages.changes()
     if is_json:
         for change in changes:
             session.console.line(json_record(_fields(change)))

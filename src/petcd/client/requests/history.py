@@ -19,7 +19,8 @@ class HistoryPages[V]:
     """The state of one listing.
 
     The caller sends the request in `call` and passes the result to `received`, until `call` is
-    None. Raises TypeError or InvalidArgument.
+    None. `compact_revision` and `compact_time_ms` are those of the last page. Raises TypeError or
+    InvalidArgument.
     """
 
     def __init__(
@@ -36,6 +37,7 @@ class HistoryPages[V]:
         self._what = f"history of {shown(Get(key, prefix=prefix))}"
         self._changes: list[Change[V]] = []
         self._revisions: set[int] = set()
+        self.compact_revision = self.compact_time_ms = 0
         self.call: Call[ChangesResponse] | None = self._next()
 
     def _next(self) -> Call[ChangesResponse]:
@@ -46,6 +48,7 @@ class HistoryPages[V]:
         changes = [self._change(each) for each in page.changes]
         self._changes += changes
         self._revisions.update(each.revision for each in changes)
+        self.compact_revision, self.compact_time_ms = page.compact_revision, page.compact_time_ms
         request = self._request
         request.revision, request.sub_end = page.next_revision, page.next_sub_end
         if self._limit is not None:  # The next page may continue the last revision.

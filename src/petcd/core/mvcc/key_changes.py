@@ -56,6 +56,8 @@ def changes_steps(
                     kv.value = b""
         if budget.spend(3 + change_bytes // (4 * steps.ROW_BYTES)):
             yield
+    response.compact_revision = max(space.compact_revision, 0)
+    response.compact_time_ms = author_of(space.backend, response.compact_revision)[0]
     return response
 
 

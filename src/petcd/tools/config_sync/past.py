@@ -28,19 +28,19 @@ class UnknownPast(Exception):
 def at_time(cluster: Cluster, prefix: bytes, time_ms: int) -> State:
     """Return the state after the newest change up to `time_ms`. Raises UnknownPast, ClientError."""
     try:
-        changes = cluster.history(prefix, is_prefix=True, limit=None)
+        history = cluster.history(prefix, is_prefix=True, limit=None)
     except Unimplemented:
         raise UnknownPast("this server records no times; pass --to REVISION") from None
     advice = ""
-    for change in changes:
+    for change in history.changes():
+        if change.revision <= history.compact_revision:
+            if not 0 < history.compact_time_ms <= time_ms:
+                raise UnknownPast(f"the compacted history may lack changes after that time{advice}")
+            return read_state(cluster, prefix, history.compact_revision)
         if change.time is None:
             raise UnknownPast(f"the time of revision {change.revision} is unknown{advice}")
         if round(change.time.timestamp() * 1000) <= time_ms:
-            try:
-                return read_state(cluster, prefix, change.revision)
-            except Compacted:
-                why = "the compacted history may lack deletes after that time"
-                raise UnknownPast(why + advice) from None
+            return read_state(cluster, prefix, change.revision)
         advice = f"; to undo the known later changes, pass --to {change.revision - 1}"
     raise UnknownPast("the history of the prefix starts after that time")
 

@@ -30,7 +30,7 @@ from petcd.client.requests.history import HistoryPages
 from petcd.client.requests.listing import Listing
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
-from petcd.client.results import Change, Children, KeyValue, Page, TransactionResult
+from petcd.client.results import Children, KeyValue, Page, TransactionResult
 from petcd.client.transactions import Get, Txn
 from petcd.tools.keys.lines import Lease, Pair
 from petcd.wire.cluster import MemberListResponse
@@ -89,13 +89,13 @@ class Cluster:
             listing.received(self._send(listing.call))
         return listing.children
 
-    def history(self, key: bytes, *, is_prefix: bool, limit: int | None) -> list[Change[bytes]]:
-        """List the changes of the last `limit` revisions, newest first. etcd: Unimplemented."""
+    def history(self, key: bytes, *, is_prefix: bool, limit: int | None) -> HistoryPages[bytes]:
+        """Read all pages of the last `limit` revisions' changes. etcd: Unimplemented."""
         only, prefix = (None, key) if is_prefix else (key, None)
         pages = HistoryPages(self._view, only, prefix, limit)
         while pages.call is not None:
             pages.received(self._send(pages.call))
-        return pages.changes()
+        return pages
 
     def count(self, prefix: bytes, revision: int = 0) -> Page[bytes]:
         """Count the keys with `prefix` at `revision`, or at the current revision if it is 0.
