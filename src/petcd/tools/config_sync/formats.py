@@ -82,7 +82,7 @@ def _line(node: yaml.Node) -> int:
 def _yaml_settings(node: yaml.Node, names: Names, lines: list[str]) -> Iterator[Setting]:
     if node.tag not in _YAML_TAGS:
         raise BadText(_line(node), f"the tag {node.tag} is not supported; write the value itself")
-    if isinstance(node.value, str):
+    if isinstance(node, yaml.ScalarNode):
         if not node.value:
             _check_meant_empty(node, lines)
         yield Setting(names, node.value, _line(node))
@@ -97,7 +97,7 @@ def _yaml_settings(node: yaml.Node, names: Names, lines: list[str]) -> Iterator[
         yield from _yaml_settings(child, (*names, name), lines)
 
 
-def _check_meant_empty(node: yaml.Node, lines: list[str]) -> None:
+def _check_meant_empty(node: yaml.ScalarNode, lines: list[str]) -> None:
     """Reject `color: #fff` and `password: &x7`, which YAML reads as empty values."""
     line = "".join(lines[node.start_mark.line : node.start_mark.line + 1])
     if re.match(r"\s+#[^\s#]", line[node.start_mark.column :]):
