@@ -63,7 +63,10 @@ def read_yaml(text: str) -> Iterator[Setting]:
         nodes = list(yaml.compose_all(text, yaml.CBaseLoader))
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
-        raise BadText(line, " ".join(filter(None, (error.problem, error.context)))) from None
+        why = " ".join(filter(None, (error.problem, error.context)))
+        if re.match(r" *\t", "".join(text.split("\n")[line - 1 : line])):
+            why += "; indent with spaces, not tabs"
+        raise BadText(line, why) from None
     except yaml.reader.ReaderError as error:
         raise BadText(text.encode().count(b"\n", 0, error.position) + 1, error.reason) from None
     documents = [node for node in nodes if node.value != ""]

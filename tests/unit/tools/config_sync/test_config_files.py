@@ -93,7 +93,7 @@ def test_toml_numbers_and_dates_stay_as_typed(tmp_path: Path, typed: str) -> Non
         ("a.yaml", "a: 1\npassword: &x7", ":2: & starts an anchor"),
         ("a.yaml", "a: 1\npool: {size:10}", ":2: 'size:10' has no value"),
         ("a.yaml", "a: 1\ngreeting: {name}", ":2: 'name' has no value"),
-        ("a.yaml", "a: 1\n\tb: 2", ":2: "),
+        ("a.yaml", "a:\n\tb: 2", ":2: .* not tabs"),
         ("a.yaml", "a: 1\nb: \x01", ":2: "),
         ("a.yaml", "a: &a [*a]", "in a cycle"),
         ("a.yaml", "A=1", ":1: the top level"),
