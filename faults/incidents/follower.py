@@ -15,7 +15,6 @@ PATIENCE_S = 20.0
 CRASHES_FILE = "member/crashes"
 CORRECTED_ON_HOST = "corrected the settings on the host"
 START = "systemctl start --no-block etcd"
-_NOT_FOLLOWED = ("setup", "consequence")  # A consequence repeats the advice of its cause.
 
 
 def _key(finding: Json) -> tuple[str, str]:
@@ -25,10 +24,13 @@ def _key(finding: Json) -> tuple[str, str]:
 
 
 class Follower:
-    """`undo` does the manual work that a finding asks for, and returns whether there was any."""
+    """`undo` does the manual work that a finding asks for, and returns whether there was any.
+    The commands of a setup finding run only if the finding `names_fault`."""
 
-    def __init__(self, site: Site, undo: Callable[[Json], bool]) -> None:
-        self._site, self._undo = site, undo
+    def __init__(
+        self, site: Site, undo: Callable[[Json], bool], names_fault: Callable[[Json], bool]
+    ) -> None:
+        self._site, self._undo, self._names_fault = site, undo, names_fault
         self._tried: set[tuple[str, str]] = set()
         self._acted_s = time.monotonic()
         self._has_corrected_host = False
@@ -41,7 +43,10 @@ class Follower:
             if is_undone := self._undo(finding):
                 self._has_corrected_host = True
                 self._acted_s = time.monotonic()
-            if is_undone or (key not in self._tried and finding["kind"] not in _NOT_FOLLOWED):
+            # A consequence repeats the advice of its cause.
+            kind = finding["kind"]
+            is_followed = kind == "incident" or (kind == "setup" and self._names_fault(finding))
+            if is_undone or (key not in self._tried and is_followed):
                 self._tried.add(key)
                 self._previous.discard(key)
                 for step in self._first_steps(finding):

@@ -209,8 +209,12 @@ def _tolerates_a_failure(site: Site) -> bool:
     return True
 
 
+def _names_fault(faults: list[Fault], finding: Json) -> bool:
+    return any(fault.is_named_by(finding) for fault in faults)
+
+
 def _has_cause_first(report: Json, faults: list[Fault]) -> bool:
-    return any(fault.is_named_by(first) for first in report["findings"][:1] for fault in faults)
+    return any(_names_fault(faults, first) for first in report["findings"][:1])
 
 
 def _judge_first_report(site: Site, faults: list[Fault]) -> tuple[Json, Failure]:
@@ -252,7 +256,7 @@ def judge_incident(site: Site, incident: Incident) -> Failure:
         return Failure.NO_EFFECT
     report, first = _judge_first_report(site, faults)
     failures |= first
-    follower = Follower(site, partial(_undo, faults))
+    follower = Follower(site, partial(_undo, faults), partial(_names_fault, faults))
     is_slow = len(faults) > 1 or faults[0].kind.has("data")
     until_s = time.monotonic() + (DATA_RECOVERY_S if is_slow else RECOVERY_S)
     while time.monotonic() < until_s:
