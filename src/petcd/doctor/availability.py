@@ -338,13 +338,22 @@ def _report_histories(copies: Copies) -> Results:
 
 
 def _check_second_cluster(survey: Survey) -> Results:
-    """`server.hosting.second_clusters` describes how the members of both sides know."""
-    for code in ("cluster_replaced", "second_cluster"):
-        reporters = [m for m in survey.members if any(c.code == code for c in m.known.conditions)]
-        if reporters:
-            urls = sorted({url for each in reporters for url in sources_of(each, code)})
-            own = ", ".join(each.client_url or each.name for each in reporters)
-            yield finding(code, CRITICAL, own=own, others=", ".join(urls) or "withheld addresses")
+    """`server.hosting.second_clusters` describes how the members of both sides know.
+
+    If a recovery has reused a retired address, each cluster has retired members of the other. The
+    conditions then do not say which cluster is older, so the finding must stop neither.
+    """
+    codes = {one.code for each in survey.members for one in each.known.conditions}
+    if not (codes := codes & {"cluster_replaced", "second_cluster"}):
+        return
+    reporters = [m for m in survey.members if any(c.code in codes for c in m.known.conditions)]
+    urls = sorted({url for each in reporters for code in codes for url in sources_of(each, code)})
+    own = ", ".join(each.client_url or each.name for each in reporters)
+    others = ", ".join(urls) or "withheld addresses"
+    if len(codes) == 1:
+        yield finding(codes.pop(), CRITICAL, own=own, others=others)
+    else:
+        yield finding("different_clusters", CRITICAL, clusters=f"{own}; {others}")
 
 
 def check_history(survey: Survey, _: Options) -> Results:

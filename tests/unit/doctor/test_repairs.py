@@ -58,3 +58,12 @@ def test_a_member_gets_back_only_the_data_that_it_was_denied(error: str, expecte
     found = incidents(witness, other, down(3))[0]
     assert found.code == "member_exited"
     assert hosts(found.commands, "chown -R etcd: /data/m3.etcd ") == expected
+
+
+def test_neither_cluster_is_stopped_if_each_has_retired_an_address_of_the_other() -> None:
+    members = installed(*members_with("cluster_replaced", source="https://h9:2380"))
+    members[1].facts.conditions = [d.ConditionFacts(code="second_cluster", source="https://h8:2")]
+    found = incidents(*members)
+    assert not any(hosts([*each.commands, *each.fallback], "disable") for each in found)
+    (found,) = found
+    assert found.severity == "critical" and "https://h8:2, https://h9:2380" in found.problem
