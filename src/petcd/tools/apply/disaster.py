@@ -16,6 +16,7 @@ tell which writes a lost host has added when it returns.
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from urllib.parse import urlsplit
 
 from petcd.storage.backup.names import format_time
 from petcd.tools import ToolError
@@ -153,6 +154,10 @@ class _Recovery:
         if site.statuses[member].program is not Program.CURRENT:
             return None
         copies = commands.copies(site.login(member), site.files(member), selection.backup_dir)
+        # A retired member's data cannot start under its successor's name or address.
+        # `_check_retired_hosts` refuses to continue without that data.
+        if any(each.host == member.host and site.statuses[each].has_data for each in site.retired):
+            copies = replace(copies, log=None, log_problem="")
         if selection.ignores_backups:
             return replace(copies, backups=(), backup_problem="")
         return copies
@@ -344,10 +349,12 @@ def _check_retired_hosts(site: Site) -> None:
             f"quorum; undo the retirement with `petcd init --rebuild {serving[0].host}`."
         )
     for retired in (retired for retired in kept if site.statuses[retired].has_data):
+        advice = f"add it again with `petcd init --member {retired.name}={retired.host}`"
+        if (old := urlsplit(retired.peer_url).hostname) != retired.host:
+            advice = f"give its host its old address {old}, and run `petcd init --rebuild {old}`"
         raise RecoveryRejected(
-            f"the retired {retired.name} still has data, which may be the most recent; add it "
-            f"again with `petcd init --member {retired.name}={retired.host}`, or give its data "
-            f"up with --discard-writes {retired.host}."
+            f"the retired {retired.name} still has data, which may be the most recent; {advice}, "
+            f"or give its data up with --discard-writes {retired.host}."
         )
     lost = [retired for retired in kept if retired.host in site.unreachable]
     for retired in (retired for retired in lost if retired.name in site.description.must_clean):

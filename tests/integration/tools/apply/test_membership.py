@@ -119,3 +119,20 @@ def test_a_directory_that_was_rebuilt_without_a_quorum_advises_a_recovery(hosts:
     hosts.run("init --rebuild h1")
     assert "--recover" in hosts.run("init --retire m2,m3 --lost --member m4=h4,m5=h5")
     assert "These hosts are new" in hosts.run("apply --recover --yes", 1)
+
+
+def test_a_recovery_says_how_to_keep_the_data_of_hosts_with_new_addresses(
+    hosts: Hosts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def amend(host: str, status: Status) -> Status:
+        return replace(status, peer_url=f"https://h{host[-1]}:2380", has_data=True, members=())
+
+    for host in "h2", "h3":
+        hosts.files[f"h1{host[-1]}"] = hosts.files.pop(host)
+        hosts.down.add(host)
+    amend_status(hosts, monkeypatch, amend)
+    hosts.run("init --retire m2,m3 --lost --member m2=h12,m3=h13")
+    output = hosts.run("apply --recover --yes", 1)
+    assert "its old address h2" in output and "--discard-writes h12" in output
+    output = hosts.run("apply --recover --dry-run --discard-writes h12,h13")
+    assert "* the data of m1" in output and "the data of m2" not in output
