@@ -134,6 +134,7 @@ def parse(path: str) -> Description:
     """Read `cluster.json`. Raises FolderError and OSError."""
     with contextlib.suppress(ValueError, TypeError, KeyError, AttributeError):
         values, empty = json.loads(decode(read(path))), Description()
+        values.setdefault("recoveries", [])  # A directory of 0.7.0 or earlier records none.
         found = Description(**values)
         differences({}, found.latest["members"])
         if all(
