@@ -403,6 +403,13 @@ def _additions(folder: Folder, flags: FlagSet) -> tuple[list[PlannedMember], lis
             f"{folder.path} already exists: use --list to show its certificates, --client or "
             "--member to add to it, or --renew to renew certificates"
         )
+    _set_lifetimes(folder, flags, members, clients)
+    return members, clients
+
+
+def _set_lifetimes(
+    folder: Folder, flags: FlagSet, members: Sequence[PlannedMember], clients: Sequence[str]
+) -> None:
     paths = [f"clients/{name}.pem" for name in clients]
     for member in members:
         paths += [f"members/{member.name}/{name}.pem" for name in ("server", "peer", "root")]
@@ -410,7 +417,6 @@ def _additions(folder: Folder, flags: FlagSet) -> tuple[list[PlannedMember], lis
         folder.own_days.pop(path, None)
         if "days" in flags.given:
             folder.own_days[path] = flags.integer("days")
-    return members, clients
 
 
 def _is_described(member: PlannedMember, known: Sequence[PlannedMember], flags: FlagSet) -> bool:

@@ -1,5 +1,6 @@
 """`etcdctl user add`, `delete`, `get`, `list`, `passwd`, `grant-role` and `revoke-role`."""
 
+from petcd.base.go_text.strings import trim_space
 from petcd.base.guards import LENIENT, LENIENT_SECRET
 from petcd.base.placeholders import PLACEHOLDER, is_placeholder
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
@@ -92,7 +93,7 @@ def _new_password(session: Session, name: str) -> str:
 
 
 def _check_password(session: Session, password: str) -> None:
-    if not password.strip():
+    if not trim_space(password):
         raise CommandError(BAD_ARGUMENTS, BLANK_PASSWORD)
     if is_placeholder(password):
         session.warn(f"the new password {PLACEHOLDER}")

@@ -1,5 +1,6 @@
 """`user add`, `get`, `list`, `remove`, `grant`, `revoke`, `passwd`."""
 
+from petcd.base.go_text.strings import trim_space
 from petcd.base.placeholders import PLACEHOLDER, is_placeholder
 from petcd.base.terminal_text import escaped
 from petcd.cli.ctl.password import BLANK_PASSWORD
@@ -12,7 +13,7 @@ ROLES = Flag("roles", STRINGS, [], "role to grant or revoke; can be repeated", g
 
 
 def _check_password(session: Session, password: str) -> None:
-    if not password.strip():
+    if not trim_space(password):
         raise CommandFailed(BLANK_PASSWORD)
     if is_placeholder(password):
         session.console.error_line(f"Warning: the new password {PLACEHOLDER}")

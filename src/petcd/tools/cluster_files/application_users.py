@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Final, Literal
 
-from petcd.client.blocking.client import Client
-from petcd.client.errors import ClientError, FailedPrecondition
-from petcd.client.settings import Tls
-from petcd.tools.cluster_files.folder import Folder, FolderError
-from petcd.tools.cluster_files.settings_file import listed
+lazy from petcd.client.blocking.client import Client
+lazy from petcd.client.errors import ClientError, FailedPrecondition
+lazy from petcd.client.settings import Tls
+lazy from petcd.tools.cluster_files.folder import Folder, FolderError
+lazy from petcd.tools.cluster_files.settings_file import listed
 
 type Access = Literal["read", "readwrite"]
 
