@@ -26,6 +26,7 @@ ALLOWED = {
     "api/json_gateway/sockets.py": {"strip"},
     "api/v2/keys_request.py": {"isdigit"},
     "base/go_text/numbers.py": {"isdigit"},
+    "cli/ctl2/watch.py": {"isdecimal"},
     "tools/go_template/operations.py": {"isalnum"},
     # The text is petcd's own, or only selects the wording of a message.
     "api/json_gateway/key_errors.py": {r"\w"},

@@ -228,8 +228,8 @@ def test_failed_attempts_are_not_logged_and_variable_problems_are_warnings() -> 
 
 def test_a_nested_command_is_suggested_and_can_be_abbreviated() -> None:
     assert 'did you mean "queue pull" or "topic pull"?' in run(program, "pull").err
-    for command in ("put", "get"):
-        assert f'did you mean "ctl {command}"?' in run(program, command, "a").err
+    assert 'did you mean "ctl put"?' in run(program, "put", "a").err
+    assert 'did you mean "ctl get" or "queue get"?' in run(program, "get", "a").err
     assert run(program, "queue", "rev", "-h") == run(program, "queue", "revive", "-h")
 
 

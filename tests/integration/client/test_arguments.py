@@ -12,6 +12,8 @@ import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from datetime import timedelta
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 import pytest
@@ -61,6 +63,9 @@ class Trial(ExitStack):
             else value
             for name, value in arguments.items()
         }
+        self.folder = Path(self.enter_context(TemporaryDirectory()))
+        if arguments.get("file"):
+            self.arguments["file"] = self.folder / arguments["file"]
 
     def recorder(self, result: object) -> Callable:
         return lambda *_: self.calls.append(result) or result
@@ -199,6 +204,12 @@ def omits_bad_value(trial: Trial) -> bool:
     return not trial.use()
 
 
+def saved_to_file(trial: Trial) -> bool:
+    trial.arguments.setdefault("prefix", "first")
+    trial.use().close()
+    return any(trial.folder.iterdir())
+
+
 def picks(trial: Trial) -> list:
     for name, weight in itertools.product(("first", "second"), (0, 1)):
         registry = trial.client.registry()
@@ -249,6 +260,7 @@ CASES = {
     "election codec": Case(None, petcd.JSON, lambda trial: trial.stored()[0].value == '""'),
     "on_change": Case("first", "second", told_of_change),
     "keep_last_good": Case(False, True, omits_bad_value),
+    "file": Case(None, "cache.json", saved_to_file),
     "balancer name": Case("first", "second", lambda trial: picks(trial)[0].name == "second"),
 }
 BASE = {"name": "first", "address": "a:1", "seats": 1, "count": 1, "ttl": 60, "after": 0}

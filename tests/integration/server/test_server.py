@@ -485,7 +485,8 @@ def test_the_log_has_the_readiness_messages_that_tools_wait_for(start):
         lines = [json.loads(line) for line in file]
     messages = [line["msg"] for line in lines]
     assert "published local member to cluster through raft" in messages
-    assert messages[-1] == "ready to serve client requests"
+    assert "ready to serve client requests" in messages
+    assert messages[-1].startswith("serving client traffic")
     console = lines[messages.index("serving the web console")]
     assert console["url"] == f"http://127.0.0.1:{member.address[1]}/console/"
     assert all({"level", "ts", "caller", "msg"} <= set(line) for line in lines)

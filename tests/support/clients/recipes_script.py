@@ -287,6 +287,7 @@ async def jobs_of_a_lost_worker_are_given_out_again(
 async def a_queue_has_limits(ann: petcd.AsyncClient, bob: petcd.AsyncClient) -> None:
     async with ann.queue("q", max_jobs=2, max_age=60) as queue:
         await queue.push("1")
+        assert [each.name for each in await bob.queues()] == ["q"]
         await queue.push("2")
         try:
             await queue.push("3")
