@@ -129,7 +129,7 @@ def test_the_python_client_classifies_errors_behind_a_proxy(kind: str) -> None:
         contextlib.closing(start("etcd", "--max-txn-ops=6")) as peer,
         proxy_of(kind, peer.server.port) as port,
         petcd.Client(f"127.0.0.1:{port}", timeout=WAIT_S) as client,
-        client.queue("q", ttl=600, attempts=1) as queue,
+        client.queue("q", ttl=600, attempts=1, max_age=3600) as queue,
     ):
         with pytest.raises(petcd.errors.NotFound):
             client.put("a", "1", lease=7)
