@@ -57,8 +57,6 @@ async def requests_partition(setup: Setup) -> Result:
 
 async def requests_reset(setup: Setup) -> Result:
     """failed requests and lost sessions of etcd's Go client when the peer connections are reset"""
-    if sys.platform != "linux":
-        raise Skipped("the proxies need Linux to identify TLS connections")
     return await count_failures(setup, reset)
 
 
@@ -91,7 +89,9 @@ async def count_failures(setup: Setup, fault: Fault) -> Result:
         for port in ("client", "peer"):  # etcd would create slower P-521 keys.
             self_signed(str(member.folder / "data" / "fixtures" / port), ["127.0.0.1"], 1)
     cluster = ProxiedCluster(members, free_ports(MEMBERS), uses_proxies=fault in (partition, reset))
-    cluster.identify_callers_by_process()
+    # The search for a caller stops all proxies, so after a reset it would act as a partition.
+    if fault is partition:
+        cluster.identify_callers_by_process()
     try:
         await cluster.start()
         return await Trial(setup, cluster, urls, program, fault).run()
