@@ -79,6 +79,19 @@ def test_a_stale_cache_catches_up_when_the_cluster_returns(petcd_client, file):
     wait_until(lambda: during_outage(file) == {})
 
 
+def test_a_cache_is_stale_if_an_outage_begins_before_its_watch(monkeypatch):
+    original = petcd.Client.watch
+    with petcd.Server() as server, server.client() as client:
+
+        def watch_after_outage(*arguments, **options):
+            server.close()
+            return original(*arguments, **options)
+
+        monkeypatch.setattr(petcd.Client, "watch", watch_after_outage)
+        with client.cache(prefix="a/") as cache:
+            wait_until(lambda: cache.stale)
+
+
 def test_only_an_intact_private_file_of_the_same_keys_is_served(petcd_client, file):
     def assert_unused(**options):
         with pytest.raises((errors.DeadlineExceeded, errors.Unavailable)):
