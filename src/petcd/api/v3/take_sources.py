@@ -18,7 +18,7 @@ much to follow: a full window, a large revision, a snapshot. Only the current re
 compaction has no effect.
 
 A source remembers nothing about its delayed keys, because they sort by due time: it looks at the
-first one before each offer. While that key is due, the first call in the queue is told to move it.
+first one before each offer. While that key is due, the first waiting call moves it.
 """
 
 import re
