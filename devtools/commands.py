@@ -207,7 +207,7 @@ COMMANDS = {
     "test": Command(
         testing.test, "test [PATH ...]", "run lint and the fast tests; also --slow, --all, --help"
     ),
-    "lint": Command(lint, "lint", "run ruff, mypy (strict) and ShellCheck"),
+    "lint": Command(lint, "lint", "run ruff, mypy (strict), ShellCheck, ESLint and tsc"),
     "lock": Command(lock.generate, "lock [--upgrade]", "regenerate constraints.txt"),
     "docs": Command(docs, "docs [--serve]", "build or preview the documentation", "mkdocs.yml"),
     "bench": Command(bench, "bench [OPTIONS]", "benchmark petcd and etcd", "bench/__main__.py"),

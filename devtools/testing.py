@@ -1,6 +1,6 @@
 """`./dev test` and `./dev lint`: runs the phases of the tests and reports their durations.
 
-    lint         ruff, mypy and ShellCheck
+    lint         ruff, mypy, ShellCheck, ESLint and tsc
     fast         unit, integration, tooling and smoke tests, from the source
     build        the compiled wheel and the current etcd releases
     slow         tests marked slow and fuzz tests, from the source
@@ -137,7 +137,7 @@ def pytest_environment(venv: Path) -> dict[str, str]:
 
 
 def lint() -> int:
-    """Runs ruff, mypy and ShellCheck, and returns the highest exit code."""
+    """Runs ruff, mypy, ShellCheck, ESLint and tsc, and returns the highest exit code."""
     ensure("runtime", "dev")
     paths = [path for path in LINTED if (ROOT / path).exists()]
     scripts = [str(path.relative_to(ROOT)) for path in sorted(ROOT.glob("src/**/*.sh"))]
@@ -147,6 +147,7 @@ def lint() -> int:
         ["mypy"],
         ["mypy", "dev"],  # the other paths are listed in pyproject.toml
         ["shellcheck", *scripts],
+        [str(PYTHON), "-m", "devtools.javascript"],
     ]
     return max(run(check, activated()) for check in checks)
 
