@@ -17,7 +17,7 @@ from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.member.meta import save_applied, save_conf_state, save_wal_start
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, TOMBSTONE, row_key
 from petcd.core.raft.types import ConfState, HardState
-from petcd.server.start.revision_bump import bump_revision
+from petcd.server.offline.revision_bump import bump_revision
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.wal.log import Wal
 from petcd.wire.kv import KeyValue

@@ -16,7 +16,7 @@ from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.types import ConfChangeType, ConfState, Entry
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
-from petcd.server.start.offline_replay import apply_up_to
+from petcd.server.offline.replay import apply_up_to
 from petcd.server.start.opening import Opening
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.wal.log import SEGMENT_BYTES

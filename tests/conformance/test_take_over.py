@@ -18,7 +18,7 @@ import pytest
 
 import petcd
 from petcd.client import methods
-from petcd.server.start.etcd_v2_keys import read_v2_keys
+from petcd.server.offline.etcd_v2_keys import read_v2_keys
 from petcd.wire.cluster import (
     MemberAddRequest,
     MemberAddResponse,

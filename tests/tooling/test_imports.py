@@ -34,10 +34,11 @@ INSIDE_CORE = {
 }
 # The parts of `server`. Each may import only the parts before it.
 INSIDE_SERVER = (
-    *("config", "observability", "process", "audit", "tracing", "peers", "start", "durability"),
-    *("snapshots", "cycle", "lease_renewal", "login", "runtime", "integrity", "membership"),
-    *("retention", "space_quota", "timers", "autopilot", "peer_requests", "components", "engine"),
-    *("backup", "metrics", "health", "hosting", "client_services", "client_ports", "server"),
+    *("config", "observability", "process", "audit", "tracing", "peers", "start", "offline"),
+    *("durability", "snapshots", "cycle", "lease_renewal", "login", "runtime", "integrity"),
+    *("membership", "retention", "space_quota", "timers", "autopilot", "peer_requests"),
+    *("components", "engine", "backup", "metrics", "health", "hosting", "client_services"),
+    *("client_ports", "server"),
 )
 PURE_PACKAGES = ("petcd.base.buckets", "petcd.wire", "petcd.core", "petcd.tools.go_template")
 

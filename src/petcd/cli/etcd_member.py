@@ -23,12 +23,12 @@ from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.health.exit_notices import announce_exit
 from petcd.server.hosting.host_process import OwnProcess
 from petcd.server.observability.log import Logger, print_line, reason
+from petcd.server.offline.etcd_directory import is_freshly_restored
 from petcd.server.server import MemberRemoved, Server
 from petcd.server.start.bootstrap import DataUnusable
 from petcd.server.start.config_problems import report_problems
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.discovery.registry import ClusterFull
-from petcd.server.start.etcd_directory import is_freshly_restored
 from petcd.server.start.late_volume import VOLUME_WAIT_S
 from petcd.storage.errors import (
     BackendCorrupt,

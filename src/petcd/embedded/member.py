@@ -14,6 +14,7 @@ from petcd.embedded.links import Links
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.observability.log import Logger, reason
+from petcd.server.offline.take_over import take_over_at_start
 from petcd.server.server import Server
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.initial_cluster import bootstrap_members, identity_of
@@ -79,7 +80,11 @@ class EmbeddedMember:
         log = self._log = log_of(config)
         self._delay = SyncDelay(self._delay.sync_s)
         disk = self._disk
-        data = DataOnDisk(config, log) if disk is None else DataInMemory(config, disk)
+        data = (
+            DataOnDisk(config, log, take_over_at_start)
+            if disk is None
+            else DataInMemory(config, disk)
+        )
         guest = self._guest = EmbeddedHost(
             data=DelayedData(data, self._delay),
             links=self._links,

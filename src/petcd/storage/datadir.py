@@ -6,7 +6,7 @@
       member/                           created first; its presence marks the directory as used
         lock                            see ``directory_lock``
         format                          the format number (``data_format``)
-        wal-dir                         where the WAL is, if --wal-dir is set (``offline_hints``)
+        wal-dir                         where the WAL is, if --wal-dir is set (``offline.hints``)
         snap/db                         the backend (LMDB)
         wal/                            the WAL, unless --wal-dir is set
 

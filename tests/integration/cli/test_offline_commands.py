@@ -19,7 +19,7 @@ from petcd.core.member.meta import save_applied, save_conf_state
 from petcd.core.mvcc import authors
 from petcd.core.mvcc.revision import row_key
 from petcd.core.raft.types import ConfState, Entry, EntryType, HardState
-from petcd.server.start.etcd_directory import read_etcd_member
+from petcd.server.offline.etcd_directory import read_etcd_member
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import DataDir
 from petcd.storage.lmdb.backend import LmdbBackend

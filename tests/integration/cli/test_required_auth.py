@@ -10,7 +10,7 @@ import petcd
 from petcd.cli.container import etcd_arguments
 from petcd.client.errors import ClientError
 from petcd.server.config.settings import load_config
-from petcd.server.start.restore import restore
+from petcd.server.offline.restore import restore
 from testkit.polling import wait_until
 from testkit.servers import Server
 from tests.support.protocols.http_calls import HttpCalls

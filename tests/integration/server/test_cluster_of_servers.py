@@ -15,8 +15,8 @@ from petcd.client.blocking.connection import Connection
 from petcd.client.errors import ClientError
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
+from petcd.server.offline.restore import restore
 from petcd.server.server import MemberRemoved
-from petcd.server.start.restore import restore
 from petcd.storage import disk_space
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.snapshots.file import write_snapshot

@@ -8,10 +8,10 @@ import pytest
 from petcd.core.cluster.membership import CLUSTER
 from petcd.core.member.timeline import TIMELINE_KEY
 from petcd.server.config.settings import load_config
+from petcd.server.offline.restore import restore
+from petcd.server.offline.snapshot import save_snapshot
 from petcd.server.start.identity import MemberRemoved
-from petcd.server.start.offline_snapshot import save_snapshot
 from petcd.server.start.opening import DataUnusable
-from petcd.server.start.restore import restore
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.wire import cluster as wire
 from petcd.wire.kv import PutRequest, PutResponse

@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET
-from petcd.server.start.revision_bump import bump_revision
+from petcd.server.offline.revision_bump import bump_revision
 from petcd.storage.snapshots.file import save_buckets
 from testkit.aged_store import age
 from testkit.servers import Server, binaries_of

@@ -12,7 +12,7 @@ from petcd.cli import petcd_runner
 from petcd.cli.backup.times import parse_time
 from petcd.cli.framework.commands import UsageError
 from petcd.core.mvcc.revision import row_key
-from petcd.server.start.offline_checks import hash_file, verify
+from petcd.server.offline.checks import hash_file, verify
 from petcd.storage.backup.encryption import load_keys
 from petcd.storage.backup.names import WATCH_WRITER
 from petcd.storage.backup.records import Change, Mark, Position

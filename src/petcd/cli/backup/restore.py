@@ -27,13 +27,13 @@ from petcd.cli.framework.commands import Command, UsageError
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag, FlagSet
 from petcd.cli.installed_member import become_owner, check_data_volumes, find_member, owner_of
 from petcd.server.config.flag_texts import ConfigError
-from petcd.server.start.restore import (
+from petcd.server.offline.restore import (
     RestoreRejected,
     locked_target,
     requiring_auth,
     restore_buckets,
 )
-from petcd.server.start.revision_bump import BUMPED_MAX
+from petcd.server.offline.revision_bump import BUMPED_MAX
 from petcd.storage.backup.names import format_time
 from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import State, open_state

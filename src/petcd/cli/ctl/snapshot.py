@@ -21,9 +21,9 @@ from petcd.client.errors import CONTEXT_DEADLINE, ClientError, DeadlineExceeded
 from petcd.client.snapshot_file import SnapshotCorrupt, SnapshotFile
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, default_config
-from petcd.server.start.offline_replay import open_database
+from petcd.server.offline.replay import open_database
+from petcd.server.offline.restore import RestoreRejected, restore
 from petcd.server.start.opening import DataUnusable
-from petcd.server.start.restore import RestoreRejected, restore
 from petcd.storage.bbolt.page import BoltCorrupt
 from petcd.storage.errors import StorageError
 from petcd.storage.lmdb.pages import is_lmdb

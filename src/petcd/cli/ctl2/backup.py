@@ -11,7 +11,7 @@ from petcd.cli.ctl2.exits import CommandFailed
 from petcd.cli.ctl2.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, Flag, FlagSet
-from petcd.server.start.backup import BackupFailed, BackupPaths, back_up
+from petcd.server.offline.backup import BackupFailed, BackupPaths, back_up
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import PidConflict, StorageError
 

@@ -15,8 +15,8 @@ from petcd.cli.ctl2.exits import ERROR, CommandFailed
 from petcd.cli.ctl2.session import Session, plain_errors
 from petcd.client.v2.errors import KeysError, V2Failure
 from petcd.client.v2.keys import Keys
-from petcd.server.start.etcd_v2_keys import read_v2_keys
-from petcd.server.start.etcd_v2_tree import Key
+from petcd.server.offline.etcd_v2_keys import read_v2_keys
+from petcd.server.offline.etcd_v2_tree import Key
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
 

@@ -8,7 +8,7 @@ from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import INT, STRING, Flag
 from petcd.cli.utl.verify import reported
 from petcd.core.mvcc.errors import Compacted, FutureRevision
-from petcd.server.start.offline_checks import hash_file
+from petcd.server.offline.checks import hash_file
 from petcd.storage.bbolt.page import BoltCorrupt
 
 

@@ -13,7 +13,7 @@ from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.core.cluster.versions import OLDEST, RELEASES, Minor, load_storage_version, major_minor
-from petcd.server.start.offline_replay import apply_log, wal_dir_of
+from petcd.server.offline.replay import apply_log, wal_dir_of
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.datadir import has_etcd_database, stopped_member
 from petcd.storage.errors import NoMemberData, StorageError, WalNotFound

@@ -6,7 +6,7 @@ from petcd.cli.framework.commands import Command
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.cli.utl.verify import DIRECTORY_FLAGS, reported
-from petcd.server.start.salvage import salvage
+from petcd.server.offline.salvage import salvage
 
 
 def run_salvage(session: Session) -> None:

@@ -5,7 +5,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import STRING, Flag
 from petcd.cli.utl.lock_wait import when_unlocked
-from petcd.server.start.offline_snapshot import save_snapshot
+from petcd.server.offline.snapshot import save_snapshot
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
 from petcd.storage.service_links import check_tree

@@ -11,8 +11,7 @@ from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, Flag
-from petcd.server.start.opening import DataUnusable
-from petcd.server.start.take_over import (
+from petcd.server.offline.take_over import (
     Plan,
     describe_plan,
     needs_take_over,
@@ -20,6 +19,7 @@ from petcd.server.start.take_over import (
     settle_take_over,
     take_over,
 )
+from petcd.server.start.opening import DataUnusable
 from petcd.storage.anchors import real_paths
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.errors import StorageError

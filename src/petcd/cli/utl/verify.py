@@ -18,7 +18,7 @@ from petcd.cli.installed_member import (
 from petcd.cli.utl.lock_wait import when_unlocked
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.core.lease.errors import LeaseRecordCorrupt
-from petcd.server.start.offline_checks import find_v2_content, verify
+from petcd.server.offline.checks import find_v2_content, verify
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.anchors import real_paths
 from petcd.storage.datadir import has_etcd_database

@@ -22,6 +22,7 @@ from petcd.server.durability.wal_thread import WalThread
 from petcd.server.hosting.peer_port import PeerPort
 from petcd.server.observability.log import Logger, reason
 from petcd.server.observability.member_state import MemberState
+from petcd.server.offline.take_over import take_over_at_start
 from petcd.server.peers.network import Network, PeerCalls
 from petcd.server.peers.peer_sockets import Listen
 from petcd.server.process.certificates import PeerTls
@@ -127,7 +128,7 @@ class OwnProcess:
     outlive = False
 
     def __init__(self, config: ServerConfig, log: Logger) -> None:
-        self.data = DataOnDisk(config, log)
+        self.data = DataOnDisk(config, log, take_over_at_start)
         self.processors = processors()
         self.may_restart = self.may_rejoin = False
         self._log = log

@@ -22,15 +22,8 @@ Start reading at `data_on_disk`, which chooses between a restart and a first sta
     versions           the etcd versions that this member is compatible with
     required_auth      keeps a member with --require-auth from starting without authentication
     config_problems    logs the configuration's warnings
+    bootstrap_only     creates the data directory of an initial member (member_directory)
+    intact_rows        reads what remains of a corrupt database
 
-Offline commands:
-
-    restore, backup    create data directories for new clusters (member_directory, revision_bump)
-    bootstrap_only     creates the data directory of an initial member (--bootstrap-only)
-    take_over          converts an etcd data directory to petcd's format (etcd_directory)
-    etcd_v2_keys       reads etcd's v2 keys for `etcdctl import` (etcd_v2_tree)
-    offline_replay     reads a database together with its whole WAL (offline_hints)
-    offline_snapshot   saves a stopped member's data as a snapshot file that etcd can restore
-    salvage            exports the intact data of a corrupt database (intact_rows)
-    offline_checks     verifies a stopped member's files and hashes snapshots
+The commands for a stopped member's data are in `server.offline`.
 """

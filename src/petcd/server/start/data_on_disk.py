@@ -1,6 +1,6 @@
 """Opens, locks and releases a member's data directory. What happens depends on its contents:
 
-etcd's data   is converted first, if --take-over is set (`take_over`)
+etcd's data   is converted first, if --take-over is set (`server.offline.take_over`)
 a WAL         the member restarts (`restarting`), or sets the data aside if it needs a new ID
 nothing       the member joins (`join_steps`), or is one of the initial members (`first_start`)
 
@@ -14,15 +14,13 @@ import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from dataclasses import replace
+from functools import partial
 
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
 from petcd.base.data_faults import Fault, fault_in
 from petcd.core.cluster import MemberInfo
-from petcd.core.cluster.versions import major_minor
-from petcd.server.config.etcd_access import reject_wider_access
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
-from petcd.server.config.sources import read_settings
 from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.peer_sockets import Listen
@@ -36,7 +34,6 @@ from petcd.server.start.bootstrap_expect import (
 )
 from petcd.server.start.bootstrap_only import bootstrap_only
 from petcd.server.start.directory_watch import DirectoryWatch, find_loss
-from petcd.server.start.etcd_directory import EtcdMember
 from petcd.server.start.first_start import FirstStart, first_start_in
 from petcd.server.start.force_flag import check_record, record_use
 from petcd.server.start.identity import MustRejoin
@@ -45,7 +42,6 @@ from petcd.server.start.late_volume import VOLUME_WAIT_S, is_on_own_volume
 from petcd.server.start.opening import Opened
 from petcd.server.start.required_auth import check_restored_data
 from petcd.server.start.restarting import Restart, closed_by, in_thread
-from petcd.server.start.take_over import describe_plan, needs_take_over, settle_take_over, take_over
 from petcd.storage.anchors import Held, show_real_paths
 from petcd.storage.datadir import DataDir
 from petcd.storage.directory_lock import DirectoryLock
@@ -62,9 +58,18 @@ from petcd.transport.http1.client import HttpClient
 
 
 class DataOnDisk:
-    """The `petcd.server.hosting.host_process.Data` implementation that uses a data directory."""
+    """The `petcd.server.hosting.host_process.Data` implementation that uses a data directory.
 
-    def __init__(self, config: ServerConfig, log: Logger) -> None:
+    `take_over` converts etcd's data in a locked directory. Only --take-over needs it.
+    """
+
+    def __init__(
+        self,
+        config: ServerConfig,
+        log: Logger,
+        take_over: Callable[[ServerConfig, Logger, DirectoryLock], None] | None = None,
+    ) -> None:
+        self._take_over = take_over
         self._config = config
         self._log = log
         self._lock: DirectoryLock | None = None
@@ -149,7 +154,8 @@ class DataOnDisk:
 
         config, log, was_set_aside = self._config, self._log, was_just_set_aside(lock.path)
         if config.take_over:
-            await in_thread(lambda: self._maybe_take_over(lock))
+            assert self._take_over is not None
+            await in_thread(partial(self._take_over, config, log, lock))
         if config.discovery.is_enabled:
             config = await self._discover(lock, state)
         state.enter(Phase.LOADING)
@@ -274,18 +280,6 @@ class DataOnDisk:
             await bootstrap_only(config, client, log)
         finally:
             await client.close()
-
-    def _maybe_take_over(self, lock: DirectoryLock) -> None:
-        config, log = self._config, self._log
-        settle_take_over(lock)
-        if needs_take_over(lock.path):
-            log.info("taking over the data of an etcd server", data_dir=config.data_dir)
-            done = take_over(lock, check=self._check_access)
-            log.info("took over the data of an etcd server", **describe_plan(done, config.data_dir))
-
-    def _check_access(self, member: EtcdMember) -> None:
-        if version := major_minor(member.records.version):
-            reject_wider_access(read_settings(self._config.arguments, os.environ)[0], version)
 
     def close(self) -> None:
         """End the watch, and unlock the data directory."""

@@ -1,5 +1,6 @@
 """What the intact rows of a corrupt database say about its cluster, its timeline and its keys."""
 
+from collections.abc import Iterator
 from contextlib import closing, suppress
 from typing import Final, NamedTuple
 
@@ -8,13 +9,17 @@ from petcd.core.cluster.membership import CLUSTER, MEMBERS, MEMBERS_REMOVED
 from petcd.core.member.meta import CONSISTENT_INDEX, META
 from petcd.core.member.timeline import Timeline
 from petcd.core.mvcc.loading import SCHEDULED_COMPACT
-from petcd.storage.backend import KEY, Backend
+from petcd.storage.backend import BUCKETS, KEY, Backend
 from petcd.storage.errors import BackendCorrupt
-from petcd.storage.lmdb.salvage import CorruptFile
+from petcd.storage.lmdb.salvage import CorruptFile, Remains
 from petcd.storage.memory import MemoryBackend
+from petcd.wire.varint import read_varint
 
 # A row key of the key bucket starts with its revision, in big-endian order.
 _REVISION_BYTES: Final = 8
+# Limits that keep an error message on one readable line.
+LOSSES_SHOWN_MAX: Final = 10
+NAME_BYTES_MAX: Final = 200
 
 
 class Hints(NamedTuple):
@@ -74,3 +79,39 @@ def differing_revision(path: str, copy: Backend) -> int:
                 return int.from_bytes(revision, "big")
             break
     return 0
+
+
+def with_losses(error: BackendCorrupt) -> BackendCorrupt:
+    """Return `error` with the names of the lost keys added, if there are any."""
+    with suppress(BackendCorrupt, OSError), closing(CorruptFile(error.path)) as file:
+        if losses := [text for name in BUCKETS for text in losses_of(file.remains(name))]:
+            if len(losses) > LOSSES_SHOWN_MAX:
+                losses[LOSSES_SHOWN_MAX:] = [f"and {len(losses) - LOSSES_SHOWN_MAX} more"]
+            return BackendCorrupt(error.path, f"{error.why}; lost: {', '.join(losses)}")
+    return error
+
+
+def key_in(kv: bytes) -> bytes:
+    """Return the first field of an encoded KeyValue whose other fields may be corrupt, or b""."""
+    with suppress(ValueError, IndexError):
+        length, start = read_varint(kv, 1)
+        # The create revision or nothing follows. A wrong length could put a value in the log.
+        if start + length == len(kv) or kv[start + length] == 0x10:
+            return kv[start : start + length]
+    return b""
+
+
+def losses_of(remains: Remains) -> Iterator[str]:
+    """Describe each lost row of a bucket."""
+    for row, value in remains.lost.items():
+        if remains.bucket == KEY:
+            key, revision = key_in(value), int.from_bytes(row[:8], "big")
+            yield f"{f'key {_quoted(key)}' if key else 'an unknown key'} at revision {revision}"
+        else:
+            yield f"row {_quoted(row)} of bucket {remains.bucket.decode()}"
+    if remains.unknown:
+        yield f"{remains.unknown} unknown rows of bucket {remains.bucket.decode()}"
+
+
+def _quoted(name: bytes) -> str:
+    return repr(name[:NAME_BYTES_MAX])[1:]

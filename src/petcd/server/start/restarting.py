@@ -25,12 +25,12 @@ from petcd.server.start.first_start import check_restored
 from petcd.server.start.force_flag import must_act, record_use
 from petcd.server.start.identity import MustRejoin, check_identity
 from petcd.server.start.initial_cluster import is_outdated
+from petcd.server.start.intact_rows import with_losses
 from petcd.server.start.lost_wal import may_rejoin
 from petcd.server.start.opening import Opened
 from petcd.server.start.removed_id import check_not_removed, forget_removal
 from petcd.server.start.repair import MustBeReplaced, NamedByAlarm, Repair
 from petcd.server.start.repair_copy import RepairFailed
-from petcd.server.start.salvage import with_losses
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt, WalCorrupt
 from petcd.transport.http1.client import HttpClient

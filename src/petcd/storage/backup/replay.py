@@ -329,7 +329,7 @@ class State:
                 f"these leases were restored with a TTL of {UNKNOWN_LEASE_TTL_S} s"
             )
         # A store starts at the revision of its last row or compaction. An empty placeholder row
-        # sets a higher revision (see `server.start.revision_bump`).
+        # sets a higher revision (see `server.offline.revision_bump`).
         if bumped or (last < main_bound(self.revision) and self.revision > max(compacted, 1)):
             yield [(row_key(bumped or self.revision, 0), b"")]
 

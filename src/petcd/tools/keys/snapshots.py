@@ -28,7 +28,7 @@ from petcd.tools.keys.history import StoredKey, current_keys
 from petcd.tools.keys.lines import End, Head, Lease, Line, Pair, written
 from petcd.wire.codec import DecodeError
 from petcd.wire.internal import StoredLease
-lazy from petcd.server.start.offline_replay import find_wal_dir, open_database
+lazy from petcd.server.offline.replay import find_wal_dir, open_database
 lazy from petcd.server.start.opening import DataUnusable
 
 _MAGIC: Final = b"\xed\xda\x0c\xed"

@@ -10,7 +10,7 @@ from petcd.server.config.etcd_access import V2_VERSION_MAX, reject_wider_access
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig, load_config
 from petcd.server.config.sources import read_settings
-from petcd.server.start.etcd_v2_keys import read_v2_keys
+from petcd.server.offline.etcd_v2_keys import read_v2_keys
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
 from petcd.storage.wal.reader import read_metadata

@@ -1,6 +1,6 @@
 """The state that a survivor's whole Raft log produces.
 
-All entries are applied, also those after the commit index, as `offline_replay` explains.
+All entries are applied, also those after the commit index, as `server.offline.replay` explains.
 
 A corrupt database is not needed if the WAL still starts with the cluster's first entry: the whole
 log is then applied to an empty database, as on a new member. A corrupt WAL record is not needed if
@@ -22,8 +22,8 @@ from petcd.core.member.meta import load_applied
 from petcd.core.mvcc.loading import SCHEDULED_COMPACT
 from petcd.core.mvcc.revision import KEY_BUCKET, META_BUCKET, row_key
 from petcd.server.config.settings import ServerConfig
+from petcd.server.offline.replay import apply_up_to, open_whole_log
 from petcd.server.start.intact_rows import differing_revision, read_hints
-from petcd.server.start.offline_replay import apply_up_to, open_whole_log
 from petcd.server.start.opening import wal_start
 from petcd.server.start.repair_copy import IntactWal
 from petcd.storage.backend import BUCKETS, Backend

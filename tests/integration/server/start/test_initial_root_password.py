@@ -13,9 +13,9 @@ from petcd.embedded.errors import ServerError
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
 from petcd.server.observability.log import Logger
+from petcd.server.offline.restore import RestoreRejected, restore
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.server.start.opening import DataUnusable
-from petcd.server.start.restore import RestoreRejected, restore
 from petcd.storage.backup.hook import run_command
 from testkit.polling import wait_until
 from tests.integration.server.start import test_starting_members as starting

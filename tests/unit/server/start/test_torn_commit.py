@@ -8,7 +8,7 @@ from petcd.core.cluster import MemberInfo
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType, HardState
 from petcd.server.config.settings import default_config
-from petcd.server.start.offline_replay import apply_up_to
+from petcd.server.offline.replay import apply_up_to
 from petcd.server.start.opening import Opening, founding_entries
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.wal.reader import Replay

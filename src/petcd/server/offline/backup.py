@@ -6,7 +6,7 @@
     WAL after the applied index --> entries, membership entries emptied -------------+--> backup
 
 The backup contains every write that was acknowledged before it began: writes that are not in the
-database yet are in the WAL entries, all of which count as committed (see `offline_replay`). The
+database yet are in the WAL entries, all of which count as committed (see `replay`). The
 backup has a new member ID and cluster ID, so a server started on it cannot be mistaken for a member
 of the old cluster.
 
@@ -33,9 +33,9 @@ from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.member.apply import CLUSTER_MEMBER_ATTR_SET, V2
 from petcd.core.member.meta import load_applied
 from petcd.core.raft.types import ConfState, Entry, EntryType
+from petcd.server.offline.hints import recorded_wal_dir
+from petcd.server.offline.replay import read_log
 from petcd.server.start.member_directory import Position, Tail, write_member_dir
-from petcd.server.start.offline_hints import recorded_wal_dir
-from petcd.server.start.offline_replay import read_log
 from petcd.storage.datadir import check_data
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.storage.lmdb.reader import LmdbReader

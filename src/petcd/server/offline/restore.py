@@ -27,10 +27,10 @@ from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.mvcc.revision import KEY_BUCKET
 from petcd.core.raft.types import ConfState
 from petcd.server.config.settings import ServerConfig
+from petcd.server.offline.replay import find_wal_dir, open_database
+from petcd.server.offline.revision_bump import BumpTooLarge, bump_revision
 from petcd.server.start.initial_cluster import bootstrap_members, check_advertised, identity_of
 from petcd.server.start.member_directory import Position, write_member_dir
-from petcd.server.start.offline_replay import find_wal_dir, open_database
-from petcd.server.start.revision_bump import BumpTooLarge, bump_revision
 from petcd.server.start.versions import NEWEST_TEXT, downgrade_advice, newer_storage_version
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.datadir import BEFORE_RECOVERY, INSTALLED, OLD_PREFIX, UNFINISHED

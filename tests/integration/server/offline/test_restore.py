@@ -15,7 +15,7 @@ from petcd.cli.ctl.snapshot import fetch
 from petcd.client.snapshot_file import SnapshotCorrupt, SnapshotFile
 from petcd.core.member.meta import load_applied, load_conf_state, load_wal_start
 from petcd.server.config.settings import default_config
-from petcd.server.start.restore import restore
+from petcd.server.offline.restore import restore
 from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import write_database

@@ -30,7 +30,12 @@ from typing import Any
 from petcd.base.buckets import Row
 from petcd.base.frozen import Frozen
 from petcd.core.cluster import format_id
-from petcd.server.start.etcd_directory import (
+from petcd.core.cluster.versions import major_minor
+from petcd.server.config.etcd_access import reject_wider_access
+from petcd.server.config.settings import ServerConfig
+from petcd.server.config.sources import read_settings
+from petcd.server.observability.log import Logger
+from petcd.server.offline.etcd_directory import (
     ETCD_ORIGINAL,
     ETCD_ORIGINAL_WAL,
     EtcdMember,
@@ -86,6 +91,23 @@ def settle_take_over(lock: DirectoryLock) -> None:
     elif not os.path.exists(member):
         os.rename(os.path.join(data_dir, ETCD_ORIGINAL), member)
         sync_directory(data_dir)
+
+
+def take_over_at_start(config: ServerConfig, log: Logger, lock: DirectoryLock) -> None:
+    """Convert a starting member's directory if it holds etcd's data. Blocks.
+
+    Raises ConfigError and the errors of `take_over`.
+    """
+
+    def check_access(member: EtcdMember) -> None:
+        if version := major_minor(member.records.version):
+            reject_wider_access(read_settings(config.arguments, os.environ)[0], version)
+
+    settle_take_over(lock)
+    if needs_take_over(lock.path):
+        log.info("taking over the data of an etcd server", data_dir=config.data_dir)
+        done = take_over(lock, check=check_access)
+        log.info("took over the data of an etcd server", **describe_plan(done, config.data_dir))
 
 
 def plan(data_dir: str, wal_dir: str) -> Plan:

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from petcd.base.go_text.json_strings import replace_surrogates
-from petcd.server.start.etcd_v2_keys import tree_of
-from petcd.server.start.etcd_v2_tree import KEYS, Rejected, Tree
+from petcd.server.offline.etcd_v2_keys import tree_of
+from petcd.server.offline.etcd_v2_tree import KEYS, Rejected, Tree
 from petcd.storage.errors import WalCorrupt
 from petcd.storage.wal.reader import valid_snapshots
 from petcd.storage.wal.segment import SegmentWalk

@@ -10,7 +10,7 @@ entry of the WAL can therefore be an acknowledged write, so all of them are appl
 the cluster never committed was never acknowledged, so applying it is a valid outcome too.
 
 The resulting writes stay in the backend's buffer, so the member's files do not change. Without its
-WAL, a database is accepted only if its last commit is final (see `offline_hints`). As in etcd, a
+WAL, a database is accepted only if its last commit is final (see `hints`). As in etcd, a
 copy of etcd's database is always accepted: it looks like a snapshot, and lags by at most 100 ms.
 """
 
@@ -31,9 +31,9 @@ from petcd.core.member.meta import load_applied
 from petcd.core.raft.errors import JointConsensus
 from petcd.core.raft.types import HardState
 from petcd.server.config.settings import ServerConfig, default_config
-from petcd.server.start.etcd_directory import read_etcd_member
+from petcd.server.offline.etcd_directory import read_etcd_member
+from petcd.server.offline.hints import recorded_wal_dir
 from petcd.server.start.member_directory import write_state
-from petcd.server.start.offline_hints import recorded_wal_dir
 from petcd.server.start.opening import DataUnusable, Opening, wal_start
 from petcd.storage.backend import Backend
 from petcd.storage.bbolt.reader import BoltFile

@@ -10,7 +10,7 @@ import pytest
 import petcd.cli.etcdutl
 from petcd.wire.kv import CompactionRequest, CompactionResponse, PutRequest, PutResponse
 from petcd.wire.maintenance import HashKVRequest, HashKVResponse
-from tests.integration.server.start.test_restore import etcdctl, run
+from tests.integration.server.offline.test_restore import etcdctl, run
 from tests.support.members.stored_data import unpack
 
 KV = b"/etcdserverpb.KV/"

@@ -15,11 +15,11 @@ from petcd.core.lease import Lessor
 from petcd.core.member.meta import load_applied
 from petcd.core.mvcc.hashing import HashKV
 from petcd.core.mvcc.store import Store
-from petcd.server.start.etcd_directory import places, request_in
-from petcd.server.start.etcd_v2_keys import read_v2_keys
-from petcd.server.start.offline_replay import apply_log, open_database, wal_dir_of
+from petcd.server.offline.etcd_directory import places, request_in
+from petcd.server.offline.etcd_v2_keys import read_v2_keys
+from petcd.server.offline.replay import apply_log, open_database, wal_dir_of
+from petcd.server.start.intact_rows import with_losses
 from petcd.server.start.opening import DataUnusable
-from petcd.server.start.salvage import with_losses
 from petcd.storage.backend import verify_buckets
 from petcd.storage.datadir import DataDir, stopped_member
 from petcd.storage.errors import BackendCorrupt
@@ -49,7 +49,7 @@ class Verified(NamedTuple):
 
 
 def hash_file(path: str, revision: int, wal_dir: str = "", *, allows_loss: bool = False) -> HashKV:
-    """Return the HashKV of a file that `offline_replay.open_database` opens with these arguments.
+    """Return the HashKV of a file that `replay.open_database` opens with these arguments.
 
     Raises BoltCorrupt, DataUnusable, StorageError, MvccError, OSError.
     """

@@ -18,8 +18,8 @@ from petcd.core.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET
 from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.errors import RaftError
 from petcd.core.raft.types import ConfChange, ConfChangeType, Entry, EntryType
-from petcd.server.start.etcd_directory import TakeOverError, places, request_in
-from petcd.server.start.etcd_v2_tree import MEMBERS, Key, Rejected, Tree
+from petcd.server.offline.etcd_directory import TakeOverError, places, request_in
+from petcd.server.offline.etcd_v2_tree import MEMBERS, Key, Rejected, Tree
 from petcd.storage.snapshots.raft_file import newest_snapshot
 from petcd.storage.wal.reader import read_wal, valid_snapshots
 from petcd.wire.membership import ClusterVersionSetRequest
@@ -70,7 +70,7 @@ def tree_of(member: str, wal_path: str) -> Tree:
     # the whole WAL at its startup, so apply every entry the way that version does.
     version = major_minor(_last_version(tree, replay.entries))
     tree.updates_directories = version is not None and version < (3, 5)
-    for entry in replay.entries:  # also after the commit index, as `offline_replay` explains
+    for entry in replay.entries:  # also after the commit index, as `replay` explains
         with suppress(Rejected):
             _apply_entry(tree, entry)
     return tree

@@ -6,7 +6,7 @@ snapshot of a killed member includes the entries that only its WAL has.
 
 from contextlib import closing
 
-from petcd.server.start.offline_replay import apply_log, wal_dir_of
+from petcd.server.offline.replay import apply_log, wal_dir_of
 from petcd.storage.datadir import stopped_member
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.snapshots.file import save_view

@@ -20,7 +20,7 @@ from petcd.core.member.meta import (
     save_conf_state,
 )
 from petcd.core.raft.types import ConfState, Entry, EntryType, HardState
-from petcd.server.start.backup import BackupFailed, BackupPaths, back_up
+from petcd.server.offline.backup import BackupFailed, BackupPaths, back_up
 from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import DataDirForeign, WalExists

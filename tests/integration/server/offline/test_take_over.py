@@ -15,10 +15,10 @@ import pytest
 import petcd.cli.etcdctl
 import petcd.cli.etcdutl
 from petcd.core.member.meta import load_applied
-from petcd.server.start import take_over as module
-from petcd.server.start.etcd_directory import is_freshly_restored
-from petcd.server.start.etcd_v2_keys import read_v2_keys
-from petcd.server.start.take_over import ETCD_ORIGINAL, plan
+from petcd.server.offline import take_over as module
+from petcd.server.offline.etcd_directory import is_freshly_restored
+from petcd.server.offline.etcd_v2_keys import read_v2_keys
+from petcd.server.offline.take_over import ETCD_ORIGINAL, plan
 from petcd.storage.bbolt.reader import BoltFile
 from petcd.storage.bbolt.writer import write_bolt
 from petcd.storage.datadir import DataDir

@@ -1,4 +1,4 @@
-"""What a member leaves for `offline_replay`: where its WAL is, and whether the WAL is needed.
+"""What a member leaves for `replay`: where its WAL is, and whether the WAL is needed.
 
 The last commit of the database is marked as final only while the WAL has no later entry. A start
 therefore removes the mark before Raft runs.
