@@ -22,6 +22,8 @@ def _run(*words: object) -> None:
         subprocess.run([str(word) for word in words], check=True, capture_output=True, text=True)
     except (subprocess.CalledProcessError, FileNotFoundError) as error:
         reason = getattr(error, "stderr", error)
+        if "unknown filesystem type" in str(reason):
+            raise CannotMount(f"the kernel lacks this file system: {reason}") from None
         raise CannotMount(f"mounting a small disk needs root on Linux: {reason}") from None
 
 
@@ -29,7 +31,7 @@ def _run(*words: object) -> None:
 def small_disk(directory: Path, size_bytes: int, kind: str = "tmpfs") -> Iterator[Path]:
     """Create `directory`, and mount a disk with about `size_bytes` free. Raises CannotMount.
 
-    `kind` is one of KINDS, or "xfs". The journal of XFS takes 64 MiB of `size_bytes`.
+    `kind` is one of KINDS, "xfs" or "btrfs". The last two take about 70 MiB for themselves.
     """
     directory.mkdir()
     if kind == "tmpfs":

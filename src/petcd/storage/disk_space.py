@@ -19,10 +19,12 @@ import shutil
 import sys
 from collections.abc import Collection
 from contextlib import suppress
+from enum import IntEnum
 from typing import Final, NamedTuple
 
 NO_LIMIT: Final = sys.maxsize
 FULL_ERRORS: Final = (errno.ENOSPC, errno.EDQUOT)
+NO_SPACE_ERRORS: Final = (*FULL_ERRORS, errno.EFBIG)
 DATA, WAL, BACKUP = "data", "WAL", "backup"
 
 # The margin has the size of four WAL segments, or of a tenth of the disk if that is smaller.
@@ -34,6 +36,17 @@ _WAL_SEGMENTS: Final = 5  # the default of --max-wals
 PACKED_RATIO_MAX: Final = 2.2  # a defragmented file, for the row sizes that suit LMDB least
 _FILE_RATIO: Final = 3.5  # the upper end of typical files without defragmentation
 _BACKUP_RATIO: Final = 5  # a snapshot, changes of twice its size, and room for two snapshots
+
+
+class DiskState(IntEnum):
+    """Whether a member has room for more data. The numbers are sent to the leader."""
+
+    OK = 1
+    """The reserves are complete, or free pages of the database replace them."""
+    LOW = 2
+    """A disk has refused space, and the member lives on its reserve."""
+    STALLED = 3
+    """A commit does not fit even without the reserve, or a snapshot that is needed does not."""
 
 
 class Disk(NamedTuple):
@@ -179,12 +192,11 @@ class DiskSpace:
     __slots__ = ("_directory", "_least_bytes", "_margin_bytes")
 
     def __init__(self, directory: str) -> None:
-        disk = measure(directory)
         self._directory = directory
-        self._margin_bytes = margin_bytes(disk.total_bytes)
+        self._margin_bytes = margin_bytes(measure(directory).total_bytes)
         # The transfer is aborted when free space falls below half of the margin. If less than the
         # margin is free at the start, the threshold is half of that initial free space.
-        self._least_bytes = min(self._margin_bytes, disk.free_bytes) // 2
+        self._least_bytes = min(self._margin_bytes, self._free_bytes()) // 2
 
     def has_room(self, size_bytes: int) -> bool:
         """Return whether writing `size_bytes` more would leave the whole margin."""
@@ -209,4 +221,11 @@ class DiskSpace:
             raise OSError(errno.ENOSPC, text)
 
     def _free_bytes(self) -> int:
-        return measure(self._directory).free_bytes
+        """XFS holds blocks after the end of a growing file, and frees them for any other write."""
+        free_bytes = measure(self._directory).free_bytes
+        with suppress(OSError), os.scandir(self._directory) as entries:
+            for entry in entries:
+                with suppress(FileNotFoundError):
+                    status = entry.stat()
+                    free_bytes += max(0, 512 * status.st_blocks - status.st_size)
+        return free_bytes

@@ -34,7 +34,7 @@ class StorageFailed(StorageError):
 
 
 class DiskFull(StorageFailed):
-    """A commit found no space, even in the reserve. It changed nothing, and can be repeated."""
+    """A commit or a new database found no space. Nothing has changed, so a retry is safe."""
 
 
 class WalError(StorageError):

@@ -39,6 +39,23 @@ def allocate(fd: int, start: int, size_bytes: int) -> None:
             start += os.pwrite(fd, bytes(min(_ZEROS_BYTES, end - start)), start)
 
 
+def probe(fd: int, size_bytes: int) -> None:
+    """Allocate space after the end of a file, and free it again. Raises OSError if it is refused.
+
+    The space is an extent of its own, because btrfs frees no part of an extent that is still used.
+    Without fallocate(2), the probe is a single byte, since zeros would multiply the disk's writes.
+    """
+    end = os.fstat(fd).st_size
+    try:
+        fallocate(fd, 0, end, size_bytes)
+    except OSError as error:
+        if error.errno not in _UNSUPPORTED:
+            raise
+        os.pwrite(fd, b"\0", end + size_bytes - 1)
+    finally:
+        os.ftruncate(fd, end)  # A failed allocation can keep some blocks too.
+
+
 def punch_hole(fd: int, start: int, size_bytes: int) -> None:
     """Free a range of a file, which then reads as zeros. Raises OSError."""
     fallocate(fd, _PUNCH_HOLE, start, size_bytes)

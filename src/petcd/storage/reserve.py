@@ -25,9 +25,9 @@ from contextlib import contextmanager, suppress
 from typing import Final
 
 from petcd.storage.anchors import confirm
-from petcd.storage.disk_space import FULL_ERRORS
+from petcd.storage.disk_space import FULL_ERRORS, NO_SPACE_ERRORS
 from petcd.storage.files import FILE_MODE
-from petcd.storage.holes import allocate
+from petcd.storage.holes import allocate, probe
 
 RESERVE_NAME: Final = "reserve.tmp"
 # The first part that a failed write gets. Each further failure of that write doubles the part.
@@ -39,7 +39,6 @@ _BYTES_MAX: Final = 128 << 20
 _DATA_PART: Final = 16
 _DISK_PART: Final = 10
 _LAST_PART: Final = 16
-_NO_SPACE: Final = (*FULL_ERRORS, errno.EFBIG)
 
 
 def working_bytes(*, data_bytes: int, disk_bytes: int) -> int:
@@ -104,7 +103,7 @@ class FileReserve(Reserve):
                 with self._open(os.O_CREAT) as fd:
                     self._grow(fd, margin_bytes)
             except OSError as error:
-                self.is_short = error.errno in _NO_SPACE
+                self.is_short = error.errno in NO_SPACE_ERRORS
             else:
                 self.is_short = False
 
@@ -151,18 +150,20 @@ class FileReserve(Reserve):
             part_bytes *= 2
 
     def _grow(self, fd: int, margin_bytes: int) -> None:
-        size_bytes = self.size_bytes = min(self.size_bytes, os.fstat(fd).st_size)
-        if size_bytes >= self.wanted_bytes and not margin_bytes:
-            return
+        before_bytes = self.size_bytes = min(self.size_bytes, os.fstat(fd).st_size)
         try:
+            for start in range(before_bytes, self.wanted_bytes, PART_BYTES):
+                part_bytes = min(PART_BYTES, self.wanted_bytes - start)
+                allocate(fd, start, part_bytes)
+                self.size_bytes = start + part_bytes
             if margin_bytes:
-                allocate(fd, size_bytes, margin_bytes)
-            while size_bytes < self.wanted_bytes:
-                part_bytes = min(PART_BYTES, self.wanted_bytes - size_bytes)
-                allocate(fd, size_bytes + margin_bytes, part_bytes)
-                size_bytes = self.size_bytes = size_bytes + part_bytes
-        finally:
-            os.ftruncate(fd, size_bytes)  # A failed allocation can keep some blocks too.
+                probe(fd, margin_bytes)
+        except OSError:
+            # The new parts must not take the margin. Only whole parts free their space on btrfs.
+            parts = max(0, self.size_bytes - margin_bytes - before_bytes) // PART_BYTES
+            self.size_bytes = before_bytes + parts * PART_BYTES
+            os.ftruncate(fd, self.size_bytes)
+            raise
 
     @contextmanager
     def _open(self, flags: int = 0) -> Iterator[int]:

@@ -3,26 +3,33 @@
 import errno
 import os
 import shutil
+import subprocess
 from contextlib import closing
 
+import lmdb
 import pytest
 
 from petcd.core.raft.types import ConfState, Entry, EntryType, HardState
+from petcd.storage import holes
 from petcd.storage.backend import KEY
+from petcd.storage.disk_space import DiskSpace
 from petcd.storage.errors import DiskFull, StorageFailed
 from petcd.storage.lmdb import full_disk
 from petcd.storage.lmdb.backend import LmdbBackend
+from petcd.storage.lmdb.database_file import write_database
 from petcd.storage.reserve import RESERVE_NAME, FileReserve
 from petcd.storage.wal.log import Wal
-from testkit.small_disks import CannotMount, fill, release, small_disk
+from testkit.small_disks import XFS_BYTES_MIN, CannotMount, fill, release, small_disk
 
 MIB = 1 << 20
 
 
 @pytest.fixture
-def disk(tmp_path):
+def disk(tmp_path, request):
+    kind = getattr(request, "param", "tmpfs")
+    size_bytes = 40 * MIB if kind == "tmpfs" else XFS_BYTES_MIN
     try:
-        with small_disk(tmp_path / "disk", 40 * MIB) as mounted:
+        with small_disk(tmp_path / "disk", size_bytes, kind) as mounted:
             yield mounted
     except CannotMount as error:
         pytest.skip(str(error))
@@ -142,3 +149,61 @@ def test_a_stalled_commit_leaves_the_space_for_the_next_start(disk, backend):
     os.unlink(disk / "db-lock")
     fill(disk)
     LmdbBackend(str(disk / "db")).close()
+
+
+@pytest.mark.parametrize("is_full", [True, False])
+def test_an_io_error_is_a_full_disk_only_if_an_allocation_fails(disk, backend, is_full):
+    def commit():
+        raise lmdb.Error(f"mdb_txn_commit: {os.strerror(errno.EIO)}")
+
+    if not is_full:
+        release(disk)
+    else:
+        backend.reserve.shrink(0)
+        fill(disk)
+    size_bytes = os.path.getsize(backend.path)
+    with pytest.raises(DiskFull if is_full else lmdb.Error, match="Input/output error"):
+        full_disk.commit_with_reserve(commit, backend.held, backend.reserve)
+    assert (backend.reserve.is_short, os.path.getsize(backend.path)) == (is_full, size_bytes)
+
+
+def test_a_new_database_that_does_not_fit_is_a_full_disk(disk):
+    fill(disk, MIB)
+    rows = [(number.to_bytes(17, "big"), bytes(1000)) for number in range(3000)]
+    with pytest.raises(DiskFull):
+        write_database(str(disk / "db"), [(KEY, iter([rows]))])
+
+
+@pytest.mark.parametrize("disk", ["btrfs"], indirect=True)
+def test_a_growing_reserve_returns_each_margin(disk):
+    reserve, free_bytes = FileReserve(str(disk)), shutil.disk_usage(disk).free
+    for step in range(1, 40):
+        reserve.keep(MIB + step * 10_000, margin_bytes=8 * MIB)
+    with (disk / RESERVE_NAME).open() as file:
+        os.fsync(file.fileno())
+    subprocess.run(["sync", "-f", disk], check=True)
+    assert not reserve.is_short and shutil.disk_usage(disk).free > free_bytes - 4 * MIB
+
+
+def test_a_reserve_leaves_the_margin_of_a_nearly_full_disk(disk):
+    fill(disk, 5 * MIB)
+    reserve = FileReserve(str(disk))
+    reserve.keep(4 * MIB, margin_bytes=2 * MIB)
+    assert reserve.is_short and 2 * MIB <= reserve.size_bytes <= 3 * MIB
+    assert shutil.disk_usage(disk).free == 5 * MIB - reserve.size_bytes
+
+
+def test_the_margin_costs_no_zeros_without_fallocate(disk, monkeypatch):
+    monkeypatch.setattr(holes, "_FALLOCATE", None)
+    reserve = FileReserve(str(disk))
+    reserve.keep(MIB, margin_bytes=100 * MIB)  # Zeros would not fit.
+    assert not reserve.is_short and (disk / RESERVE_NAME).stat().st_size == MIB
+
+
+@pytest.mark.parametrize("disk", ["xfs"], indirect=True)
+def test_blocks_that_xfs_holds_for_a_growing_copy_count_as_free(disk):
+    space, free_bytes = DiskSpace(str(disk)), shutil.disk_usage(disk).free
+    with (disk / "copy").open("wb", buffering=0) as file:
+        while shutil.disk_usage(disk).free > free_bytes - file.tell() - 8 * MIB:
+            file.write(bytes(MIB))
+        assert space.has_room(free_bytes - file.tell() - XFS_BYTES_MIN // 10)

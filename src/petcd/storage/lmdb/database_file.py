@@ -23,10 +23,12 @@ from petcd.storage.errors import (
     BackendCorrupt,
     CopyFailed,
     DataDirUnusable,
+    DiskFull,
     StorageFailed,
 )
 from petcd.storage.files import FILE_MODE, sync_directory
 from petcd.storage.lmdb import address_space, long_keys
+from petcd.storage.lmdb.full_disk import is_for_space
 from petcd.storage.lmdb.tables import (
     TREES_MAX,
     LastCommit,
@@ -206,7 +208,8 @@ def write_database(
         os.replace(temporary, confirm(path))
         sync_directory(os.path.dirname(path))
     except (lmdb.Error, OSError) as error:
-        raise StorageFailed(path, str(error)) from error
+        kind = DiskFull if is_for_space(error, temporary) else StorageFailed
+        raise kind(path, str(error)) from error
     finally:
         # Free the space of a partly written file, which may have filled the disk.
         with suppress(OSError):
