@@ -264,7 +264,7 @@ class _Api:
         write_snapshot(self._cluster.last.view(), file := io.BytesIO())
         yield file.getvalue() + hashlib.sha256(file.getvalue()).digest()
 
-    def watch(self, revision: int) -> _Api:
+    def watch(self, revision: int, *, fragment: bool) -> _Api:
         self._sent = revision
         return self
 

@@ -100,7 +100,7 @@ def test_every_revision_is_restored_across_kills_and_compactions(kind: str, tmp_
         write_randomly(client, chance, seen)
         backup.kill()
         write_randomly(client, chance, seen)
-        # The watch catches up with these revisions in fragments, which end inside a revision.
+        # The watch catches up with these revisions in a response above the request limit.
         for number in range(12):
             client.transaction(then=[petcd.Put(f"big/{n}", str(number) * 9000) for n in range(5)])
         client.delete(prefix="big/")

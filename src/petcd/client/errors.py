@@ -27,6 +27,7 @@ CONTEXT_DEADLINE = "context deadline exceeded"
 NO_LEADER = "etcdserver: no leader"
 LEASE_NOT_FOUND = "etcdserver: requested lease not found"
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
+EVENTS_TOO_LARGE = "petcd: the events of revision "  # the start of a watch's cancel reason
 NO_SPACE = "etcdserver: mvcc: database space exceeded"
 PERMISSION_DENIED = "etcdserver: permission denied"
 AUTH_NOT_ENABLED = "etcdserver: authentication is not enabled"

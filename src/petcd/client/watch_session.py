@@ -25,6 +25,8 @@ Invariants:
   empty. An event among them shows that the history was replaced.
 * At most one create request is in flight, because a create response does not say which request it
   belongs to.
+* A watch asks for fragments only after a response was too large for one message. etcd's time to
+  split a response is quadratic in the number of its events.
 * A watch ends exactly once: `watch.ended` is set, and its last update gives the reason.
 * A broadcast progress response (a response addressed to all watches on the stream) does not advance
   any watch's resume point. etcd before 3.5.8 can send such a response ahead of events that are
@@ -37,7 +39,7 @@ watcher.
 from collections import deque
 from collections.abc import Callable
 
-from petcd.client.errors import COMPACTED, ClientError
+from petcd.client.errors import COMPACTED, EVENTS_TOO_LARGE, ClientError
 from petcd.client.history import History, Reads
 from petcd.transport.grpc_status import status_message
 from petcd.wire.header import ResponseHeader
@@ -161,9 +163,13 @@ class Check:
 
 
 class WatchSession:
-    """Tracks the watches of one stream across reconnections."""
+    """Tracks the watches of one stream across reconnections.
 
-    def __init__(self) -> None:
+    With `may_fragment`, a watch whose response is too large resumes with fragments.
+    """
+
+    def __init__(self, *, may_fragment: bool = False) -> None:
+        self._may_fragment = may_fragment
         self.by_id: dict[int, Watch] = {}
         self.wanted: deque[Watch] = deque()
         self.check: Check | None = None
@@ -221,6 +227,13 @@ class WatchSession:
         self.wanted.append(watch)
         self._ask_next()
 
+    def use_fragments(self, *watches: Watch) -> bool:
+        """Ask for fragments when `watches` are created again. Return whether that is a change."""
+        whole = [watch for watch in watches if self._may_fragment and not watch.request.fragment]
+        for watch in whole:
+            watch.request.fragment = True
+        return bool(whole)
+
     # -- stream input and output -------------------------------------------------------------------
 
     def opened(self) -> None:
@@ -255,6 +268,10 @@ class WatchSession:
             return []  # The client cancelled the watch while this response was in flight.
         if watch.quiet.start < answer.compact_revision <= watch.quiet.stop:
             watch.history.quiet_from = answer.compact_revision  # No event has been compacted.
+            self.pause(watch)
+            self.resume(watch)
+            return []
+        if answer.cancel_reason.startswith(EVENTS_TOO_LARGE) and self.use_fragments(watch):
             self.pause(watch)
             self.resume(watch)
             return []

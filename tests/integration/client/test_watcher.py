@@ -4,6 +4,9 @@ import pytest
 
 from petcd.client import methods
 from petcd.client.blocking.watcher import Watcher
+from petcd.client.codecs import BYTES
+from petcd.client.requests.view import View
+from petcd.client.requests.watches import watch_message
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event, KeyValue, RangeRequest, RangeResponse
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
@@ -93,6 +96,17 @@ def test_a_non_retryable_error_ends_the_watch(serve, open_channel, end) -> None:
     watch = watcher.create(WatchCreateRequest(key=b"a"))
     (update,) = collect(watcher, 1)
     assert (update.watch, update.canceled, update.reason) == (watch, True, end[1])
+
+
+def test_fragments_are_requested_only_after_a_response_was_too_large(serve, open_channel) -> None:
+    too_large = (8, "grpc: trying to send message larger than max (3000000000 vs. 2147483647)")
+    handler = WatchServer(([5], too_large), ([6], too_large))
+    server = serve().stream(methods.WATCH, handler).unary(methods.RANGE, read).start()
+    watcher = Watcher(open_channel(server), persistent=True)
+    watcher.create(watch_message(View(BYTES), "a", revision=5))
+    updates = collect(watcher, 3)
+    assert revisions(updates) == [5, 6] and updates[-1].message == too_large[1]
+    assert [(x.start_revision, x.fragment) for x in handler.requests] == [(5, False), (6, True)]
 
 
 def test_a_malformed_response_ends_the_watch(serve, open_channel) -> None:

@@ -10,6 +10,7 @@ from petcd.client.watch_session import (
     WatchSession,
     WatchUpdate,
 )
+from petcd.core.mvcc.watch.hub import REASON_TOO_LARGE
 from petcd.wire.codec import DecodeError
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event, KeyValue, RangeResponse
@@ -119,6 +120,19 @@ def test_a_broadcast_goes_to_all() -> None:
     updates = answer(session, BROADCAST, revision=30)
     assert [update.watch for update in updates] == watches
     assert all(update.is_progress for update in updates)
+
+
+def test_a_watch_that_petcd_cancels_as_too_large_resumes_once_with_fragments() -> None:
+    session, reason = WatchSession(may_fragment=True), REASON_TOO_LARGE % 11
+    create(session)
+    answer(session, 0, created=True)
+    session.check = None
+    assert not asked(session)[0].create_request.fragment
+    assert answer(session, 0, canceled=True, cancel_reason=reason) == []
+    again = asked(session)[-1].create_request
+    assert (again.start_revision, again.fragment) == (11, True)
+    answer(session, 1, created=True)
+    assert answer(session, 1, canceled=True, cancel_reason=reason)[0].reason == reason
 
 
 def test_fragments_are_put_together() -> None:

@@ -220,7 +220,7 @@ def watch_writes(session: Session, request: TopRequest, duration_s: float) -> To
 def _watch_writes(session: Session, request: TopRequest, duration_s: float) -> TopResponse:
     prefix = request.prefix
     tally = Tally(UsageRequest(prefix=prefix, separator=request.separator, depth=request.depth))
-    wanted = WatchCreateRequest(key=prefix or FROM_KEY, range_end=prefix_end(prefix), fragment=True)
+    wanted = WatchCreateRequest(key=prefix or FROM_KEY, range_end=prefix_end(prefix))
     stream = session.channel.stream(methods.WATCH, until=time.monotonic() + session.timeout_s)
     try:
         stream.send(WatchRequest(create_request=wanted).encode())

@@ -15,6 +15,7 @@ for update in watcher.wait(): ...
 | The token has expired | The new watch ends | Log in, and retry on a new stream |
 | The stream is silent | Keep waiting | Request progress; fail over if no response comes |
 | The server cancels the stream | All watches end | Resume on the next endpoint |
+| A response exceeds a size limit | Its watch or all watches end | Resume with fragments |
 | The stream fails with another error | All watches end | Likewise |
 """
 
@@ -65,7 +66,7 @@ class Watcher:
     ) -> None:
         self._on_break = on_break
         self.channel = channel
-        self.session = WatchSession()
+        self.session = WatchSession(may_fragment=persistent)
         self._persistent = persistent
         self._stream: Stream | None = None
         self._home: object = None
@@ -296,6 +297,11 @@ class Watcher:
     def _broken(self, stream: Stream, error: e.ClientError) -> list[WatchUpdate]:
         is_own, self._stream = self._own_stream() is stream, None
         if not is_own:
+            return []
+        if type(error) is e.ResourceExhausted and self.session.use_fragments(
+            *self.session.by_id.values()
+        ):
+            stream.cancel()
             return []
         if error.message in _AUTH_ERRORS:
             self.channel.distrust_token(self._logins)

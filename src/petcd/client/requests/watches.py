@@ -36,7 +36,6 @@ def watch_message(
         prev_kv=previous,
         filters=unwanted,
         progress_notify=True,
-        fragment=True,
     )
 
 

@@ -9,7 +9,13 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from petcd.base.buckets import Row
-from petcd.client.errors import COMPACTED, Compacted, Unavailable
+from petcd.client.errors import (
+    COMPACTED,
+    EVENTS_TOO_LARGE,
+    Compacted,
+    ResourceExhausted,
+    Unavailable,
+)
 from petcd.core.mvcc.revision import TOMBSTONE, row_key, tombstone_value
 from petcd.transport.grpc_status import status_message
 from petcd.wire.fast.hot import encode_kv
@@ -45,7 +51,8 @@ class RevisionAssembler:
             raise Compacted(COMPACTED)
         if response.canceled:
             reason = status_message(response.cancel_reason) or "no reason given"
-            raise Unavailable(f"the server canceled the watch: {reason}")
+            kind = ResourceExhausted if reason.startswith(EVENTS_TOO_LARGE) else Unavailable
+            raise kind(f"the server canceled the watch: {reason}")
         if not response.events:
             return []
         revisions = self._open

@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple, Protocol
 
 from petcd.client.blocking.connection import Stream
-from petcd.client.errors import ClientError, Compacted, Unavailable
+from petcd.client.errors import ClientError, Compacted, ResourceExhausted, Unavailable
 from petcd.storage.backup.ancestry import branches_of, with_relisting
 from petcd.storage.backup.catalog import Timeline, read_timeline
 from petcd.storage.backup.clock import WallClock
@@ -116,6 +116,7 @@ class BackupLoop:
         self._job: Future[_Periodic] | None = None
         self._snapshot_at = self._hash_at = self._log_error_at = self._space_at = 0.0
         self._users_at = 0.0
+        self._needs_fragments = False  # Whether a response was too large for one message.
         self._download_bytes = 0
         self._hashed_revision = self._stalled_revision = 0
 
@@ -318,12 +319,13 @@ class BackupLoop:
         """Record changes until the loop or the history ends. Raises ClientError, UsersChanged."""
         # The watch includes the last stored revision. If it started at the next revision, and the
         # cluster had been compacted there, older etcd versions would omit that revision's deletes.
-        stream = self._source.watch(recorder.history.revision)
+        stream = self._source.watch(recorder.history.revision, fragment=self._needs_fragments)
         try:
             yield from self._read(stream, recorder)
         except Compacted:
             self._stop.wait(RETRY_PAUSE_S)
-        except ClientError:
+        except ClientError as error:
+            self._needs_fragments |= type(error) is ResourceExhausted
             self._source.fail_over(stream)
             raise
         except OSError as error:

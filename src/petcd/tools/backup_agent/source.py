@@ -157,11 +157,14 @@ class Source:
         finally:
             stream.cancel()
 
-    def watch(self, revision: int) -> Stream:
-        """Open a watch on all keys from `revision` on, which ends if its member has no leader."""
+    def watch(self, revision: int, *, fragment: bool) -> Stream:
+        """Open a watch on all keys from `revision` on, which ends if its member has no leader.
+
+        `fragment` lets the member split large responses, which takes etcd quadratic time.
+        """
         stream = self._open(methods.WATCH)
         create = WatchCreateRequest(
-            key=_ALL_KEYS, range_end=_ALL_KEYS, start_revision=revision, fragment=True
+            key=_ALL_KEYS, range_end=_ALL_KEYS, start_revision=revision, fragment=fragment
         )
         stream.send(WatchRequest(create_request=create).encode())
         return stream
