@@ -89,7 +89,7 @@ def test_a_cache_is_stale_if_an_outage_begins_before_its_watch(monkeypatch):
 
         monkeypatch.setattr(petcd.Client, "watch", watch_after_outage)
         with client.cache(prefix="a/") as cache:
-            wait_until(lambda: cache.stale)
+            wait_until(lambda: cache.stale and cache.state == "recovering")
 
 
 def test_only_an_intact_private_file_of_the_same_keys_is_served(petcd_client, file):

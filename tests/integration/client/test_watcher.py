@@ -1,7 +1,11 @@
 """Watches over streams that break."""
 
+import asyncio
+import time
+
 import pytest
 
+import petcd
 from petcd.client import methods
 from petcd.client.blocking.watcher import Watcher
 from petcd.client.codecs import BYTES
@@ -10,6 +14,7 @@ from petcd.client.requests.watches import watch_message
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event, KeyValue, RangeRequest, RangeResponse
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
+from testkit.polling import async_wait_until
 
 
 class WatchServer:
@@ -130,3 +135,34 @@ def test_no_event_is_delivered_until_the_history_check_succeeds(serve, open_chan
     watcher = Watcher(open_channel(server))
     watcher.create(WatchCreateRequest(key=b"a", start_revision=5))
     assert revisions(collect(watcher, 2)) == [5, 6] and not rejections
+
+
+def test_a_stream_that_cannot_be_opened_is_reported_as_broken(open_channel, dead_endpoint) -> None:
+    causes = []
+
+    def give_up(cause: str) -> None:
+        causes.append(cause)
+        watcher.interrupt()
+
+    watcher = Watcher(open_channel(dead_endpoint), persistent=True, on_break=give_up)
+    watcher.create(WatchCreateRequest(key=b"a"))
+    assert watcher.wait(time.monotonic() + 30) == []
+    assert "refused" in causes[0]
+
+
+def test_an_asyncio_cache_recovers_if_its_reused_watcher_cannot_connect(monkeypatch) -> None:
+    async def main(server: petcd.Server) -> None:
+        async with petcd.AsyncClient(server.endpoint) as client:
+            async with client.watch("earlier"):
+                original = client.watch
+
+            def watch_after_outage(*arguments, **options):
+                server.close()
+                return original(*arguments, **options)
+
+            monkeypatch.setattr(petcd.AsyncClient, "watch", staticmethod(watch_after_outage))
+            async with client.cache(prefix="a/") as cache:
+                await async_wait_until(lambda: cache.stale and cache.state == "recovering")
+
+    with petcd.Server() as server:
+        asyncio.run(main(server))

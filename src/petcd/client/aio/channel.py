@@ -100,6 +100,15 @@ class _Failure:
         self.logins = logins
 
 
+class DialFailure:
+    """An attempt to connect that reached no endpoint."""
+
+    __slots__ = ("cause",)
+
+    def __init__(self, cause: str) -> None:
+        self.cause = cause
+
+
 class Channel:
     """A connection to a cluster, with failover, retries and token refresh.
 
@@ -132,6 +141,8 @@ class Channel:
         all the discovered endpoints fail. Empty if DNS discovery is not used."""
         self._pool = Pool(self.io)
         self._last_connection_error = ""
+        self.dial_failure: DialFailure | None = None
+        """The latest attempt that reached no endpoint. Each attempt is a new object."""
         self._stays: dict[str, tuple[float, float]] = {}
         """When the channel last left each endpoint for lack of a leader, and how long it stays."""
         self._outage = Backoff(self.io)
@@ -471,6 +482,7 @@ class Channel:
         raise e.ClientClosed() if self._closed else self._deadline_error()
 
     def _report_unreachable(self, cause: str) -> None:
+        self.dial_failure = DialFailure(cause)
         if self.monitor is not None:
             if self.monitor.state == "connected":  # Only a new connection restores that state.
                 self._pool.generation += 1

@@ -54,7 +54,8 @@ _AUTH_ERRORS = (e.PERMISSION_DENIED, *e.STALE_TOKEN)
 class Watcher:
     """Runs watches over one gRPC stream. Only one task or thread at a time may call `wait`.
 
-    `on_break` is called with the cause when a stream breaks and is going to be reopened.
+    `on_break` is called with the cause when a stream breaks and is going to be reopened, and after
+    each failed attempt to open one. It may call `interrupt`.
     """
 
     def __init__(
@@ -213,20 +214,33 @@ class Watcher:
         self.channel.sleep_until(min(self._reopen_at, until), lambda: not self._interrupted)
         if self._reopen_at > max(until, io.now()):
             return None
-        until = max(until, io.now() + OPEN_MIN_S)
+        until, slow_at = max(until, io.now() + OPEN_MIN_S), io.now() + OPEN_S
         if self._persistent and not self._has_connected:
-            until = min(until, io.now() + OPEN_S)
+            until = min(until, slow_at)
+        reported = self.channel.dial_failure
+
+        def wanted() -> bool:  # The channel polls this function while it retries its dials.
+            nonlocal reported
+            if (failure := self.channel.dial_failure) is not None and failure is not reported:
+                reported = failure
+                self._on_break(failure.cause)
+            return not self._interrupted
+
         try:
             return self.channel.stream(
                 methods.WATCH,
                 (*methods.REQUIRE_LEADER, methods.CHECKS_HISTORY),
                 None if until == INFINITE_S else until,
                 shares_token=self._persistent,
-                wanted=lambda: not self._interrupted,
+                wanted=wanted,
             )
         except e.DeadlineExceeded as error:
+            if self._interrupted:
+                return None
             if self._persistent and not self._has_connected and not e.is_transient(error):
                 raise
+            if io.now() >= slow_at:  # A caller's short timeout says nothing about the cluster.
+                self._on_break(error.message)
         except e.ClientError as error:
             # The password function may work again, for example once its file has been replaced.
             is_local = isinstance(error, e.Unauthenticated) and error.__cause__ is not None
@@ -234,6 +248,7 @@ class Watcher:
             if not (self._persistent and may_pass):
                 raise
             self._back_off()
+            self._on_break(error.message)
         return None
 
     def received(self, stream: Stream) -> list[WatchUpdate]:
@@ -303,13 +318,14 @@ class Watcher:
         ):
             stream.cancel()
             return []
+        is_interrupted = self._interrupted
         if error.message in _AUTH_ERRORS:
             self.channel.distrust_token(self._logins)
-        elif self._is_recoverable(error) and not self._interrupted:
+        elif self._is_recoverable(error) and not is_interrupted:
             self.channel.stream_failed(stream.connection, error)
             self._on_break(error.message)
         stream.cancel()
-        if self._interrupted:
+        if is_interrupted:
             return []
         if not self._is_recoverable(error):
             self.fault = error

@@ -188,6 +188,8 @@ class Feed:
         for watch in list(self.watches.values()):
             watch._broke(e.Unavailable(cause).during(watch.what))
             self._wake(watch)
+        if self._reader is not None and self._reader._break is not None:
+            self.watcher.interrupt()  # Its recipe recovers, and must not wait for the next stream.
 
     def _wake(self, watch: Watch[Any]) -> None:
         signal = self._waiting.pop(watch, None)

@@ -33,9 +33,6 @@ lazy from petcd.client.blocking.lifecycle import Status
 _UNREADABLE = (e.PermissionDenied, e.Unauthenticated, e.ClientClosed)
 """The errors during which a cache does not serve its last contents."""
 
-# A cache whose watch takes longer to start is stale.
-_WATCH_START_S = 2.0
-
 
 class _Items[V](ItemsView[str, V]):
     _mapping: Cache[V]
@@ -473,11 +470,6 @@ class _Copy[V](Background):
             self.load()
         watch = self._context.client.watch(prefix=self._prefix, revision=self.revision + 1)
         with self.watching(watch):
-            # A watch that has never connected retries without an error.
-            if not watch.start(_WATCH_START_S) and not watch.cancelled:
-                self._mark_stale()
-                if watch.start():
-                    self.stale_since_s = None
             self._apply(watch)
         self.check()
         raise e.ClientClosed()
