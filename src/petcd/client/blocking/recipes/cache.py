@@ -3,7 +3,7 @@
 """An in-memory copy of the keys with a prefix, kept up to date by a watch."""
 
 import os
-from collections.abc import Callable, ItemsView, Iterator, Mapping, ValuesView
+from collections.abc import Callable, ItemsView, Iterable, Iterator, Mapping, ValuesView
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
@@ -382,10 +382,10 @@ class _Copy[V](Background):
         saved = None if self._saver is None else self._saver.read()
         if saved is not None and not before.has_run:
             codec = self._context.view.codec
-            self._store([Event("put", KeyValue(pair, codec)) for pair in saved.pairs])
+            self.contents.apply(self._accept(_by_key(KeyValue(x, codec) for x in saved.pairs)))
         elif self._saver is not None and before._saver is not None:
-            self._saver.good.apply({pair.key: pair for pair in before._saver.good.pairs()})
-        self.contents.apply({pair.key: pair for pair in before.contents.pairs()})
+            self._saver.good.apply(_by_key(before._saver.good.pairs()))
+        self.contents.apply(_by_key(before.contents.pairs()))
         try:
             self.load()
         except e.ClientError as error:
@@ -403,44 +403,55 @@ class _Copy[V](Background):
         """Read all keys, and apply their differences from the last contents as one change."""
         pairs, revision = self._read()
         self.check()
-        gone = {pair.key for pair in self.contents.pairs()} | self.bad_values.keys()
-        gone -= {pair.key for pair in pairs}
-        events = [Event("put", pair) for pair in pairs]
-        for key in sorted(gone):
-            deleted = KeyValue((to_bytes(key), 0, revision, 0, b"", 0), self._context.view.codec)
-            events.append(Event("delete", deleted))
-        changes = self._store(events)
-        is_reload = self.has_run
+        latest = _by_key(pairs)
+        known = {pair.key for pair in self.contents.pairs()} | self.bad_values.keys()
+        latest |= dict.fromkeys(sorted(known.difference(latest)))
+        changes: list[Event[V]] = []
+        if self.has_run:
+            changes = self._store({key: self._event(key, latest[key], revision) for key in latest})
+        else:  # The first load is no change, so it needs no events.
+            self.contents.apply(self._accept(latest))
         self.stale_since_s = None
         self.running()
-        self._announce(changes if is_reload else [], revision)
+        self._announce(changes, revision)
 
-    def _store(self, events: list[Event[V]]) -> list[Event[V]]:
-        """Apply `events` atomically, and return those that have changed the contents."""
-        changes, good = [], {}
-        for event in events:
-            previous = self.contents.latest(event.key)
-            if is_good := self._validate(event):
-                good[event.key] = _pair_after(event)
-            if (is_good or not self._keep_last_good) and previous != _pair_after(event):
-                changes.append(Event(event.kind, event.kv, previous))
-        self.contents.apply({event.key: _pair_after(event) for event in changes})
-        if self._saver is not None:
-            self._saver.good.apply(good)
+    def _event(self, key: str, pair: KeyValue[V] | None, revision: int) -> Event[V]:
+        if pair is not None:
+            return Event("put", pair)
+        deleted = KeyValue((to_bytes(key), 0, revision, 0, b"", 0), self._context.view.codec)
+        return Event("delete", deleted)
+
+    def _store(self, events: dict[str, Event[V]]) -> list[Event[V]]:
+        """Apply the event of each key atomically, and return those that changed the contents."""
+        accepted = self._accept({key: _pair_after(event) for key, event in events.items()})
+        before = self.contents.latest
+        changed = {key: pair for key, pair in accepted.items() if pair != before(key)}
+        changes = [Event(events[key].kind, events[key].kv, before(key)) for key in changed]
+        self.contents.apply(changed)
         return changes
 
-    def _validate(self, event: Event[V]) -> bool:
-        """Decode the event's value, update `bad_values`, and return whether the value is good."""
-        try:
-            if self._context.view.codec not in (TEXT, BYTES):  # These two accept every value.
-                _ = event.value
-        except Exception as cause:  # An application's codec can raise anything.
-            error = _bad_value(event.kv, cause)
-            if event.key not in self.bad_values:  # Errors are printed by default, so log only one.
-                (LOGGER.warning if self.bad_values else LOGGER.error)("%s: %s", self.what, error)
-            self.bad_values[event.key] = error
-            return False
-        self.bad_values.pop(event.key, None)
+    def _accept(self, latest: dict[str, KeyValue[V] | None]) -> dict[str, KeyValue[V] | None]:
+        """Validate puts and deletions (None), and return those that the contents take."""
+        good = latest
+        if self._context.view.codec not in (TEXT, BYTES):  # These two accept every value.
+            good = {key: pair for key, pair in latest.items() if self._validate(key, pair)}
+        if self._saver is not None:
+            self._saver.good.apply(good)
+        return good if self._keep_last_good else latest
+
+    def _validate(self, key: str, pair: KeyValue[V] | None) -> bool:
+        """Decode the value, update `bad_values`, and return whether the value is good."""
+        if pair is not None:
+            try:
+                _ = pair.value
+            except Exception as cause:  # An application's codec can raise anything.
+                error = _bad_value(pair, cause)
+                if key not in self.bad_values:  # Errors are printed by default, so log only one.
+                    log = LOGGER.warning if self.bad_values else LOGGER.error
+                    log("%s: %s", self.what, error)
+                self.bad_values[key] = error
+                return False
+        self.bad_values.pop(key, None)
         return True
 
     def _announce(self, changes: list[Event[V]], revision: int) -> None:
@@ -480,12 +491,16 @@ class _Copy[V](Background):
         for event in watch:
             events[event.key] = Event(event.kind, self._context.with_codec(event.kv))
             if watch.revision >= event.revision:
-                self._announce(self._store(list(events.values())), watch.revision)
+                self._announce(self._store(events), watch.revision)
                 events = {}
 
     def _notify(self) -> None:
         changed, self.changed = self.changed, self.io.event()
         changed.set()
+
+
+def _by_key[V](pairs: Iterable[KeyValue[V]]) -> dict[str, KeyValue[V] | None]:
+    return {pair.key: pair for pair in pairs}
 
 
 def _pair_after[V](event: Event[V]) -> KeyValue[V] | None:
