@@ -25,7 +25,7 @@ from petcd.base.buckets import Buckets, Rows
 from petcd.storage.checksums import Verifier
 from petcd.storage.journal import Journal
 from petcd.storage.overlay import Overlay
-from petcd.storage.reserve import Reserve
+lazy from petcd.storage.reserve import Reserve
 
 KEY: Final = b"key"
 BUCKETS: Final = (

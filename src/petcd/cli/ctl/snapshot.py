@@ -5,25 +5,16 @@ import os
 import time
 from contextlib import closing
 
-from petcd.base.go_text.units import format_size
 from petcd.base.guards import STRICT
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, INTERRUPTED, CommandError
-from petcd.cli.ctl.output.bar import BYTES, Bar
 from petcd.cli.ctl.output.printers import SnapshotStatus, load_printer
 from petcd.cli.ctl.session import Session, decode
-from petcd.cli.ctl.snapshot_source import choose_endpoint
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, UINT, Flag, FlagSet
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.connection import Stream
 from petcd.client.errors import CONTEXT_DEADLINE, ClientError, DeadlineExceeded
-from petcd.client.snapshot_file import SnapshotCorrupt, SnapshotFile
-from petcd.server.config.flag_texts import ConfigError
-from petcd.server.config.settings import ServerConfig, default_config
-from petcd.server.offline.replay import open_database
-from petcd.server.offline.restore import RestoreRejected, restore
-from petcd.server.start.opening import DataUnusable
 from petcd.storage.bbolt.page import BoltCorrupt
 from petcd.storage.errors import StorageError
 from petcd.storage.lmdb.pages import is_lmdb
@@ -37,8 +28,17 @@ from petcd.storage.snapshots.file import (
     read_status,
     status_of_buckets,
 )
-from petcd.tools.special_files import is_stdout, is_stream
-from petcd.wire.maintenance import SnapshotRequest, SnapshotResponse
+lazy from petcd.base.go_text.units import format_size
+lazy from petcd.cli.ctl.output.bar import BYTES, Bar
+lazy from petcd.cli.ctl.snapshot_source import choose_endpoint
+lazy from petcd.client.snapshot_file import SnapshotCorrupt, SnapshotFile
+lazy from petcd.server.config.flag_texts import ConfigError
+lazy from petcd.server.config.settings import ServerConfig, default_config
+lazy from petcd.server.offline.replay import open_database
+lazy from petcd.server.offline.restore import RestoreRejected, restore
+lazy from petcd.server.start.opening import DataUnusable
+lazy from petcd.tools.special_files import is_stdout, is_stream
+lazy from petcd.wire.maintenance import SnapshotRequest, SnapshotResponse
 
 CALLER = "ctl/snapshot.py"
 DEFAULT_NAME = "default"

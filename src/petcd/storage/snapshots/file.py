@@ -18,6 +18,7 @@ import hashlib
 import io
 import os
 from collections.abc import Callable, Iterator
+from itertools import chain
 from typing import BinaryIO, Final, NamedTuple
 
 import google_crc32c
@@ -145,11 +146,10 @@ def read_status(path: str) -> Status:
     """Verify every page and compute the snapshot's status. Raises BoltCorrupt, OSError."""
     with BoltFile(path) as file:
         try:
-            file.check()
+            return status_of_buckets(file.checked_buckets(), file.size)
         except BoltCorrupt as error:
             text = f"snapshot file integrity check failed. 1 errors found.\n{error.why}"
             raise BoltCorrupt(path, text) from None
-        return status_of_buckets(((name, file.scan_chunks(name)) for name in file.names), file.size)
 
 
 def status_of_buckets(buckets: Iterator[Bucket], size: int) -> Status:
@@ -161,7 +161,7 @@ def status_of_buckets(buckets: Iterator[Bucket], size: int) -> Status:
     for name, chunks in buckets:
         crc = google_crc32c.extend(crc, name)
         for rows in chunks:
-            crc = google_crc32c.extend(crc, b"".join([part for row in rows for part in row]))
+            crc = google_crc32c.extend(crc, b"".join(chain.from_iterable(rows)))
             total += len(rows)
             if name == KEY and rows:
                 revision = int.from_bytes(rows[-1][0][:8], "big")
