@@ -4,7 +4,11 @@ Bytes are decoded as UTF-8. Invalid bytes are written as `\xNN`, and non-printab
 `\uNNNN`. Source: the documented behaviour of Go's strconv package.
 """
 
-_NAMED = {
+TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
+if TYPE_CHECKING:
+    from typing import Final
+
+_NAMED: Final = {
     0x07: "\\a",
     0x08: "\\b",
     0x09: "\\t",
@@ -29,9 +33,17 @@ class SyntaxFault(ValueError):
 def quote(value: bytes | str) -> str:
     """Return `value` as a double-quoted Go string literal."""
     text = value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else value
-    if text.isascii() and text.isprintable() and '"' not in text and "\\" not in text:
-        return f'"{text}"'
-    return '"' + "".join([_shown(ch) for ch in text]) + '"'
+    if text.isprintable():
+        return '"' + text.replace("\\", _NAMED[0x5C]).replace('"', _NAMED[0x22]) + '"'
+    pieces, start = ['"'], 0
+    for position in range(len(text)):
+        if escape := _escape_of(ord(text[position])):
+            if start < position:
+                pieces.append(text[start:position])
+            pieces.append(escape)
+            start = position + 1
+    pieces += (text[start:], '"')
+    return "".join(pieces)
 
 
 def shorten(text: str) -> str:
@@ -43,17 +55,27 @@ def shorten(text: str) -> str:
     return f"{text[:kept]}...{text[-kept:]}"
 
 
-def _shown(ch: str) -> str:
-    code = ord(ch)
+def _escape(code: int) -> str:
+    """Return the escape sequence of a character, or "" if the character needs none."""
     if code in _NAMED:
         return _NAMED[code]
     if 0xDC80 <= code <= 0xDCFF:  # a byte of invalid UTF-8
         return f"\\x{code - 0xDC00:02x}"
-    if ch.isprintable():
-        return ch
+    if chr(code).isprintable():
+        return ""
     if code < 0x80:
         return f"\\x{code:02x}"
     return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
+
+
+_BYTE_ESCAPES: Final = [_escape(code) for code in (*range(0x80), *range(0xDC80, 0xDD00))]
+
+
+def _escape_of(code: int) -> str:
+    """Like `_escape`, but use a table for ASCII and for the bytes of invalid UTF-8."""
+    if code < 0x80 or 0xDC80 <= code <= 0xDCFF:
+        return _BYTE_ESCAPES[code & 0xFF]
+    return _escape(code)
 
 
 def unquote(literal: str) -> bytes:

@@ -1,8 +1,10 @@
 """Strings as Go quotes and reads them."""
 
+import random
+
 import pytest
 
-from petcd.base.go_text.quoting import SyntaxFault, quote, unquote
+from petcd.base.go_text.quoting import SyntaxFault, _escape, quote, unquote
 
 
 @pytest.mark.parametrize(
@@ -61,3 +63,15 @@ def test_a_literal_is_read(literal: str, value: bytes) -> None:
 def test_an_invalid_literal_is_rejected(literal: str) -> None:
     with pytest.raises(SyntaxFault, match="invalid syntax"):
         unquote(literal)
+
+
+def test_the_shortcuts_agree_with_the_rule_for_each_character() -> None:
+    chance = random.Random(1)
+    alphabets = ('a"\\ ü語😀', "a\n\0\x7f\x80\xa0\u2028\ud800\udc7f\udc80\udcff\udd00\U000e0001")
+    for _ in range(1000):
+        raw = chance.randbytes(chance.randrange(20)).decode("utf-8", "surrogateescape")
+        for alphabet in (alphabets[0], "".join(alphabets) + raw):
+            text = "".join(chance.choices(alphabet, k=chance.randrange(12)))
+            literal = quote(text)
+            assert literal[1:-1] == "".join([_escape(ord(each)) or each for each in text])
+            assert literal.isprintable()

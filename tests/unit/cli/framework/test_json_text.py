@@ -2,7 +2,7 @@
 
 import json
 
-from petcd.cli.ctl.output.json_format import message_json
+from petcd.cli.ctl.output.message_json import message_json
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import (
     KeyValue,
@@ -48,3 +48,8 @@ def test_strings_enums_and_booleans() -> None:
     )
     alarms = AlarmResponse(alarms=[AlarmMember(memberID=7, alarm=1)])
     assert message_json(alarms) == '{"alarms":[{"memberID":7,"alarm":1}]}'
+
+
+def test_a_string_cannot_control_the_terminal() -> None:
+    status = StatusResponse(version="\x1b\x9b\u202e")
+    assert message_json(status) == '{"version":"\\u001b\\u009b\\u202e"}'

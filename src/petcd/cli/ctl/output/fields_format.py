@@ -35,7 +35,10 @@ class FieldsPrinter(Printer):
         self.console.line(f'"{name}" : {value}')
 
     def _id(self, name: str, value: int, digits: int = 1) -> None:
-        self._field(name, f"{value:0{digits}x}" if self.hex_bytes else value)
+        self._field(name, self._id_text(value, digits))
+
+    def _id_text(self, value: int, digits: int) -> str:
+        return f"{value:0{digits}x}" if self.hex_bytes else str(value)
 
     def _header(self, header: ResponseHeader | None) -> None:
         shown = header or ResponseHeader()
@@ -45,12 +48,16 @@ class FieldsPrinter(Printer):
         self._field("RaftTerm", shown.raft_term)
 
     def _pair(self, pair: KeyValue, before: str = "") -> None:
-        self._field(f"{before}Key", quote(pair.key))
-        self._field(f"{before}CreateRevision", pair.create_revision)
-        self._field(f"{before}ModRevision", pair.mod_revision)
-        self._field(f"{before}Version", pair.version)
-        self._field(f"{before}Value", quote(pair.value))
-        self._id(f"{before}Lease", pair.lease, digits=16)
+        # `quote` leaves no character that `Console.line` would escape.
+        lines = (
+            f'"{before}Key" : {quote(pair.key)}\n'
+            f'"{before}CreateRevision" : {pair.create_revision}\n'
+            f'"{before}ModRevision" : {pair.mod_revision}\n'
+            f'"{before}Version" : {pair.version}\n'
+            f'"{before}Value" : {quote(pair.value)}\n'
+            f'"{before}Lease" : {self._id_text(pair.lease, 16)}\n'
+        )
+        self.console.write(lines.encode())
 
     def get(self, response: RangeResponse) -> None:
         self._header(response.header)
