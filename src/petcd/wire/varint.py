@@ -103,3 +103,13 @@ def read_varint(data: bytes, pos: int) -> tuple[int, int]:
         shift += 7
         if shift >= 7 * VARINT_BYTES_MAX:
             raise DecodeError(f"varint longer than {VARINT_BYTES_MAX} bytes")
+
+
+def skip_varint(data: bytes, pos: int) -> int:
+    """Return the position after the varint at ``pos``. Raises like ``read_varint``."""
+    last = pos + VARINT_BYTES_MAX - 1
+    while data[pos] > 127:
+        if pos == last:
+            raise DecodeError(f"varint longer than {VARINT_BYTES_MAX} bytes")
+        pos += 1
+    return pos + 1

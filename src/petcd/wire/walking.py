@@ -10,7 +10,7 @@ The module avoids dynamic features so that mypyc can compile it.
 Source: the Protocol Buffers encoding specification.
 """
 
-from petcd.wire.varint import MASK_64, SIGN_64, DecodeError, read_varint, uvarint
+from petcd.wire.varint import MASK_64, SIGN_64, DecodeError, read_varint, skip_varint, uvarint
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -347,31 +347,41 @@ def skip_field(data: bytes, pos: int, end: int, tag: int) -> int:
 
     Raises DecodeError if the field is malformed, or IndexError if ``data`` ends too early.
     """
+    if tag & 7 != GROUP_START:
+        return _skip_value(data, pos, end, tag)
     open_groups: list[int] = []
     while True:
-        number, wire_type = tag >> 3, tag & 7
-        if not 0 < number <= FIELD_NUMBER_MAX:
-            raise DecodeError(f"illegal field number {number}")
-        if wire_type == VARINT:
-            _, pos = read_varint(data, pos)
-        elif wire_type == LENGTH:
-            size, pos = read_varint(data, pos)
-            pos += size
-        elif wire_type == FIXED64:
-            pos += 8
-        elif wire_type == FIXED32:
-            pos += 4
-        elif wire_type == GROUP_START:
-            open_groups.append(number)
-            if len(open_groups) > MESSAGE_DEPTH_MAX:
-                raise DecodeError(f"groups nested deeper than {MESSAGE_DEPTH_MAX}")
-        elif wire_type == GROUP_END:
-            if not open_groups or open_groups.pop() != number:
-                raise DecodeError("end of a group that is not open")
-        else:
-            raise DecodeError(f"illegal wire type {wire_type}")
-        if pos > end:
-            raise DecodeError("truncated field")
+        pos = _skip_value(data, pos, end, tag, open_groups)
         if not open_groups:
             return pos
         tag, pos = read_varint(data, pos)
+
+
+def _skip_value(
+    data: bytes, pos: int, end: int, tag: int, open_groups: list[int] | None = None
+) -> int:
+    """Skip what follows a tag. The tag of a group opens or closes that group in ``open_groups``."""
+    number, wire_type = tag >> 3, tag & 7
+    if not 0 < number <= FIELD_NUMBER_MAX:
+        raise DecodeError(f"illegal field number {number}")
+    if wire_type == VARINT:
+        pos = skip_varint(data, pos)
+    elif wire_type == LENGTH:
+        size, pos = read_varint(data, pos)
+        pos += size
+    elif wire_type == FIXED64:
+        pos += 8
+    elif wire_type == FIXED32:
+        pos += 4
+    elif wire_type == GROUP_START and open_groups is not None:
+        open_groups.append(number)
+        if len(open_groups) > MESSAGE_DEPTH_MAX:
+            raise DecodeError(f"groups nested deeper than {MESSAGE_DEPTH_MAX}")
+    elif wire_type == GROUP_END:
+        if not open_groups or open_groups.pop() != number:
+            raise DecodeError("end of a group that is not open")
+    else:
+        raise DecodeError(f"illegal wire type {wire_type}")
+    if pos > end:
+        raise DecodeError("truncated field")
+    return pos

@@ -61,3 +61,16 @@ class WatchResponse(Message):
     cancel_reason: str = field(6, STRING)
     fragment: bool = field(7, BOOL)  # more fragments of this response follow
     events: list[Event] = field(11, Event, REPEATED)
+
+
+class EncodedWatchResponse(Message):
+    """A `WatchResponse` whose events are not decoded."""
+
+    header: ResponseHeader | None = field(1, ResponseHeader)
+    watch_id: int = field(2, INT64)
+    created: bool = field(3, BOOL)
+    canceled: bool = field(4, BOOL)
+    compact_revision: int = field(5, INT64)
+    cancel_reason: str = field(6, STRING)
+    fragment: bool = field(7, BOOL)
+    events: list[bytes] = field(11, BYTES, REPEATED)

@@ -54,6 +54,7 @@ FULL_NAMES = {
     "internal.LeaseInternalRequest": "leasepb.LeaseInternalRequest",
     "internal.LeaseInternalResponse": "leasepb.LeaseInternalResponse",
     "snappb.Snapshot": "snappb.snapshot",
+    "watch.EncodedWatchResponse": "petcd.EncodedWatchResponse",
 }
 # How deep random messages nest.
 DEPTH = 2

@@ -5,47 +5,43 @@
 
 The proxy rewrites every message that contains keys: the requests and responses of KV, Watch, Lock,
 Election, Claims and History. LeaseTimeToLive lists only the keys inside the namespace. An empty key
-is left unchanged, so that the member rejects it with its usual error.
+is left unchanged, so that the member rejects it with its usual error. Responses can have any number
+of keys, so they are not decoded (see `wire.splicing`).
 
 As in etcd, the methods that are GLOBAL in `wire.rpcs` apply to the whole cluster. The
 proxy rejects all other methods, because they could return keys from outside the namespace.
 """
 
-from collections.abc import Sequence
+from functools import partial
 
-from petcd.proxy.grpc.rewriting import Rewriting, unchanged
+from petcd.proxy.grpc.rewriting import Rewriter, Rewriting, unchanged
 from petcd.wire.election import (
     CampaignRequest,
-    CampaignResponse,
     LeaderKey,
     LeaderRequest,
-    LeaderResponse,
     ProclaimRequest,
     ResignRequest,
 )
-from petcd.wire.history import ChangesRequest, ChangesResponse
+from petcd.wire.history import ChangesRequest
 from petcd.wire.kv import (
     Compare,
     DeleteRangeRequest,
-    DeleteRangeResponse,
     KeyValue,
     PutRequest,
-    PutResponse,
     RangeRequest,
-    RangeResponse,
-    RangeStreamResponse,
     RequestOp,
-    ResponseOp,
     TxnRequest,
-    TxnResponse,
 )
 from petcd.wire.lease import LeaseTimeToLiveResponse
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest
 from petcd.wire.ranges import prefix_end
-from petcd.wire.rpcs import GLOBAL, REJECTED, RPCS
-from petcd.wire.take import Signal, TakeRequest, TakeResponse
-from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
+from petcd.wire.rpcs import GLOBAL, REJECTED, RPCS, Rpc
+from petcd.wire.splicing import KeyFields, cut_keys, key_paths
+from petcd.wire.take import Signal, TakeRequest
+from petcd.wire.watch import WatchCreateRequest, WatchRequest
 
+RESPONSE_KEYS: KeyFields = {KeyValue: ("key",), LockResponse: ("key",), LeaderKey: ("name", "key")}
+"""The fields that lose the prefix, wherever they are in a response."""
 EVERYTHING = b"\0"
 """As a range end, this value means "no upper bound". As a key, it is the smallest possible key."""
 NAMESPACE_REJECTION = (
@@ -60,41 +56,43 @@ class Namespace:
         assert prefix
         self._prefix = prefix
         self._end = prefix_end(prefix)
-        prefixed = {
-            "Range": Rewriting(self._range, self._range_response),
-            "RangeStream": Rewriting(self._range, self._range_stream_response),
-            "Put": Rewriting(self._put, self._put_response),
-            "DeleteRange": Rewriting(self._delete, self._delete_response),
-            "Txn": Rewriting(self._txn, self._txn_response),
-            "Watch": Rewriting(self._watch, self._watch_response),
-            "LeaseTimeToLive": Rewriting(unchanged, self._lease_response),
-            "Lock": Rewriting(self._lock, self._lock_response),
-            "Unlock": Rewriting(self._unlock, unchanged),
-            "Campaign": Rewriting(self._campaign, self._campaign_response),
-            "Leader": Rewriting(self._leader, self._leader_response),
-            "Observe": Rewriting(self._leader, self._leader_response),
-            "Proclaim": Rewriting(self._proclaim, unchanged),
-            "Resign": Rewriting(self._resign, unchanged),
-            "Take": Rewriting(self._take, self._take_response),
-            "Changes": Rewriting(self._changes, self._changes_response),
+        self._requests: dict[str, Rewriter] = {
+            "Range": self._range,
+            "RangeStream": self._range,
+            "Put": self._put,
+            "DeleteRange": self._delete,
+            "Txn": self._txn,
+            "Watch": self._watch,
+            "Lock": self._lock,
+            "Unlock": self._unlock,
+            "Campaign": self._campaign,
+            "Leader": self._leader,
+            "Observe": self._leader,
+            "Proclaim": self._proclaim,
+            "Resign": self._resign,
+            "Take": self._take,
+            "Changes": self._changes,
         }
-        as_is = Rewriting(unchanged, unchanged)
         self.methods = {
-            path: as_is if rpc.namespacing is GLOBAL else prefixed[rpc.name]
+            path: self._rewriting(rpc)
             for path, rpc in RPCS.items()
             if rpc.namespacing is not REJECTED
         }
         """The rewriters by method path. Other methods must be rejected."""
+
+    def _rewriting(self, rpc: Rpc) -> Rewriting:
+        if rpc.namespacing is GLOBAL:
+            return Rewriting(unchanged, unchanged)
+        if rpc.response is LeaseTimeToLiveResponse:
+            return Rewriting(unchanged, self._lease_response)
+        response = partial(cut_keys, key_paths(rpc.response, RESPONSE_KEYS), len(self._prefix))
+        return Rewriting(self._requests[rpc.name], response)
 
     # -- keys ------------------------------------------------------------------------------------
 
     def inner(self, key: bytes) -> bytes:
         """Add the prefix to a client's key, unless the key is empty."""
         return self._prefix + key if key else key
-
-    def outer(self, key: bytes) -> bytes:
-        """Remove the prefix from a member's key."""
-        return key[len(self._prefix) :]
 
     def _enclose(
         self, request: RangeRequest | DeleteRangeRequest | Compare | WatchCreateRequest | Signal
@@ -104,11 +102,6 @@ class Namespace:
 
     def _inner_end(self, range_end: bytes) -> bytes:
         return self._end if range_end == EVERYTHING else self.inner(range_end)
-
-    def _strip(self, pairs: Sequence[KeyValue | None]) -> None:
-        for pair in pairs:
-            if pair is not None:
-                pair.key = self.outer(pair.key)
 
     # -- KV --------------------------------------------------------------------------------------
 
@@ -147,46 +140,6 @@ class Namespace:
         elif op.request_txn is not None:
             self._enclose_txn(op.request_txn)
 
-    def _range_response(self, message: bytes) -> bytes:
-        response = RangeResponse.decode(message)
-        self._strip(response.kvs)
-        return response.encode()
-
-    def _range_stream_response(self, message: bytes) -> bytes:
-        response = RangeStreamResponse.decode(message)
-        if response.range_response is not None:
-            self._strip(response.range_response.kvs)
-        return response.encode()
-
-    def _put_response(self, message: bytes) -> bytes:
-        response = PutResponse.decode(message)
-        self._strip([response.prev_kv])
-        return response.encode()
-
-    def _delete_response(self, message: bytes) -> bytes:
-        response = DeleteRangeResponse.decode(message)
-        self._strip(response.prev_kvs)
-        return response.encode()
-
-    def _txn_response(self, message: bytes) -> bytes:
-        response = TxnResponse.decode(message)
-        self._strip_txn(response)
-        return response.encode()
-
-    def _strip_txn(self, response: TxnResponse | TakeResponse) -> None:
-        for result in response.responses:
-            self._strip_op(result)
-
-    def _strip_op(self, response: ResponseOp) -> None:
-        if response.response_range is not None:
-            self._strip(response.response_range.kvs)
-        elif response.response_put is not None:
-            self._strip([response.response_put.prev_kv])
-        elif response.response_delete_range is not None:
-            self._strip(response.response_delete_range.prev_kvs)
-        elif response.response_txn is not None:
-            self._strip_txn(response.response_txn)
-
     def _take(self, message: bytes) -> bytes:
         request = TakeRequest.decode(message)
         request.source_prefix = self.inner(request.source_prefix)
@@ -197,21 +150,10 @@ class Namespace:
         self._enclose_txn(request)
         return request.encode()
 
-    def _take_response(self, message: bytes) -> bytes:
-        response = TakeResponse.decode(message)
-        self._strip([response.kv])
-        self._strip_txn(response)
-        return response.encode()
-
     def _changes(self, message: bytes) -> bytes:
         request = ChangesRequest.decode(message)
         request.key, request.range_end = self.inner(request.key), self._inner_end(request.range_end)
         return request.encode()
-
-    def _changes_response(self, message: bytes) -> bytes:
-        response = ChangesResponse.decode(message)
-        self._strip([kv for change in response.changes for kv in (change.kv, change.prev_kv)])
-        return response.encode()
 
     # -- watches and leases ----------------------------------------------------------------------
 
@@ -222,15 +164,10 @@ class Namespace:
             self._enclose(request.create_request)
         return request.encode()
 
-    def _watch_response(self, message: bytes) -> bytes:
-        response = WatchResponse.decode(message)
-        for event in response.events:
-            self._strip([event.kv, event.prev_kv])
-        return response.encode()
-
     def _lease_response(self, message: bytes) -> bytes:
         response = LeaseTimeToLiveResponse.decode(message)
-        response.keys = [self.outer(key) for key in response.keys if key.startswith(self._prefix)]
+        prefix = self._prefix
+        response.keys = [key[len(prefix) :] for key in response.keys if key.startswith(prefix)]
         return response.encode()
 
     # -- locks and elections ---------------------------------------------------------------------
@@ -239,11 +176,6 @@ class Namespace:
         request = LockRequest.decode(message)
         request.name = self._prefix + request.name
         return request.encode()
-
-    def _lock_response(self, message: bytes) -> bytes:
-        response = LockResponse.decode(message)
-        response.key = self.outer(response.key)
-        return response.encode()
 
     def _unlock(self, message: bytes) -> bytes:
         request = UnlockRequest.decode(message)
@@ -255,22 +187,10 @@ class Namespace:
         request.name = self._prefix + request.name
         return request.encode()
 
-    def _campaign_response(self, message: bytes) -> bytes:
-        response = CampaignResponse.decode(message)
-        if response.leader is not None:
-            response.leader.name = self.outer(response.leader.name)
-            response.leader.key = self.outer(response.leader.key)
-        return response.encode()
-
     def _leader(self, message: bytes) -> bytes:
         request = LeaderRequest.decode(message)
         request.name = self._prefix + request.name
         return request.encode()
-
-    def _leader_response(self, message: bytes) -> bytes:
-        response = LeaderResponse.decode(message)
-        self._strip([response.kv])
-        return response.encode()
 
     def _enclose_leader(self, leader: LeaderKey | None) -> None:
         if leader is not None:

@@ -26,6 +26,7 @@ Invariants:
 streams.
 """
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
@@ -35,11 +36,11 @@ from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event
 from petcd.wire.varint import svarint
 from petcd.wire.watch import (
+    EncodedWatchResponse,
     WatchCancelRequest,
     WatchCreateRequest,
     WatchProgressRequest,
     WatchRequest,
-    WatchResponse,
 )
 
 NO_WATCH_ID = -1
@@ -67,14 +68,14 @@ class ClientWatch(Protocol):
     wants_progress: bool
     source: MemberWatch | None
 
-    def created(self, response: WatchResponse) -> bool:
+    def created(self, response: EncodedWatchResponse) -> bool:
         """Handle the member's confirmation that the watch was created.
 
         If this method returns False, the caller removes the watch.
         """
         ...
 
-    def refused(self, response: WatchResponse) -> None:
+    def refused(self, response: EncodedWatchResponse) -> None:
         """Handle the member's rejection of a new watch."""
         ...
 
@@ -82,7 +83,7 @@ class ClientWatch(Protocol):
         """Deliver events or a progress notification. This call may remove watches."""
         ...
 
-    def ended(self, response: WatchResponse) -> None:
+    def ended(self, response: EncodedWatchResponse) -> None:
         """Handle the member's cancellation of the watch, or its refusal to recreate the watch."""
         ...
 
@@ -93,9 +94,9 @@ class SharedResponse:
 
     __slots__ = ("_head", "_tail", "message")
 
-    def __init__(self, message: WatchResponse) -> None:
+    def __init__(self, message: EncodedWatchResponse) -> None:
         self.message = message
-        header = WatchResponse(header=message.header).encode()
+        header = EncodedWatchResponse(header=message.header).encode()
         message.watch_id = 0
         self._head, self._tail = header, message.encode()[len(header) :]
 
@@ -109,12 +110,12 @@ class SharedResponse:
         """Split the response into fragments below `bytes_max`. A single event is never split."""
         if len(self._tail) < bytes_max or len(self.message.events) < 2:
             return [self]
-        pieces, size = [WatchResponse(header=self.message.header)], 0
+        pieces, size = [EncodedWatchResponse(header=self.message.header)], 0
         for event in self.message.events:
-            event_bytes = len(event.encode())
+            event_bytes = len(event)
             if size and size + event_bytes >= bytes_max:
                 pieces[-1].fragment = True
-                pieces.append(WatchResponse(header=self.message.header))
+                pieces.append(EncodedWatchResponse(header=self.message.header))
                 size = 0
             pieces[-1].events.append(event)
             size += event_bytes
@@ -227,7 +228,7 @@ class SharedWatches:
         """Handle a response from the member. Raises DecodeError."""
         if self._rewriting is not None:
             message = self._rewriting.response(message)
-        response = WatchResponse.decode(message)
+        response = EncodedWatchResponse.decode(message)
         self.header = response.header
         if response.created:
             self._created(*self._creating.popleft(), response)
@@ -246,7 +247,7 @@ class SharedWatches:
             self._deliver(watch, response)
             self._join(watch.selection)
 
-    def _created(self, watch: MemberWatch, start: int, response: WatchResponse) -> None:
+    def _created(self, watch: MemberWatch, start: int, response: EncodedWatchResponse) -> None:
         if not watch.clients:
             return  # The watch has been cancelled in the meantime.
         if response.canceled:
@@ -286,13 +287,14 @@ class SharedWatches:
         watch.clients.clear()
         self._cancel(watch)
 
-    def _deliver(self, watch: MemberWatch, response: WatchResponse) -> None:
+    def _deliver(self, watch: MemberWatch, response: EncodedWatchResponse) -> None:
         """Deliver events or a progress notification to the client watches that need them."""
         events = response.events
         now = revision_of(response)
         first, last = now + 1, now
         if events:
-            first, last = revision_of_event(events[0]), revision_of_event(events[-1])
+            first = revision_of_event(events[0])
+            last = revision_of_event(events[-1]) if len(events) > 1 else first
         watch.position = max(watch.position, last + 1)
         watch.is_caught_up = watch.is_caught_up or last >= now
         # Select all recipients first: a delivery can fill a client's send buffer, which removes all
@@ -309,7 +311,7 @@ class SharedWatches:
         for client, rest in later:
             client.take(SharedResponse(rest))
 
-    def _ended(self, watch: MemberWatch, response: WatchResponse) -> None:
+    def _ended(self, watch: MemberWatch, response: EncodedWatchResponse) -> None:
         self._forget(watch)
         for client in list(watch.clients):
             client.source = None
@@ -370,18 +372,19 @@ class SharedWatches:
             self._send(message if self._rewriting is None else self._rewriting.request(message))
 
 
-def revision_of(response: WatchResponse) -> int:
+def revision_of(response: EncodedWatchResponse) -> int:
     """Return the store revision in a response's header, or 0 if there is no header."""
     return 0 if response.header is None else response.header.revision
 
 
-def revision_of_event(event: Event) -> int:
-    """Return the revision at which an event happened."""
-    assert event.kv is not None, event
-    return event.kv.mod_revision
+def revision_of_event(event: bytes) -> int:
+    """Return the revision at which an encoded event happened."""
+    kv = Event.decode(event).kv
+    assert kv is not None, event
+    return kv.mod_revision
 
 
-def later_events(response: WatchResponse, position: int) -> WatchResponse:
+def later_events(response: EncodedWatchResponse, position: int) -> EncodedWatchResponse:
     """Return a copy of the response without the events before revision `position`."""
-    events = [event for event in response.events if revision_of_event(event) >= position]
-    return WatchResponse(header=response.header, events=events)
+    first = bisect_left(response.events, position, key=revision_of_event)
+    return EncodedWatchResponse(header=response.header, events=response.events[first:])

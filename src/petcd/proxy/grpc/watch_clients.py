@@ -21,7 +21,7 @@ from petcd.transport.grpc_status import INTERNAL, UNAVAILABLE
 from petcd.transport.http2.call import Call
 from petcd.wire.codec import DecodeError
 from petcd.wire.header import ResponseHeader
-from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
+from petcd.wire.watch import EncodedWatchResponse, WatchCreateRequest, WatchRequest, WatchResponse
 
 QUEUED_BYTES_MAX = 1 << 20
 """The proxy pauses a client's watches when this many bytes are waiting to be sent on the client's
@@ -74,10 +74,10 @@ class ClientWatch:
         self.is_over = False
         self.source: MemberWatch | None = None
 
-    def created(self, response: WatchResponse) -> bool:
+    def created(self, response: EncodedWatchResponse) -> bool:
         return self.stream.created(self, response)
 
-    def refused(self, response: WatchResponse) -> None:
+    def refused(self, response: EncodedWatchResponse) -> None:
         # An etcd member starts the cancel reason with "rpc error: code = ... desc = ". etcd's proxy
         # does not, so remove that prefix.
         reason = plain_reason(response.cancel_reason)
@@ -100,7 +100,7 @@ class ClientWatch:
         source = self.source
         return source is not None and source.is_created and self.position <= revision + 1
 
-    def ended(self, response: WatchResponse) -> None:
+    def ended(self, response: EncodedWatchResponse) -> None:
         reason = plain_reason(response.cancel_reason)
         if reason in _STALE_CREDENTIALS:
             # The token expired, or a restart invalidated it, before the proxy recreated the watch.
@@ -189,7 +189,7 @@ class WatchClient:
 
     # -- results of create requests ----------------------------------------------------------------
 
-    def created(self, watch: ClientWatch, response: WatchResponse) -> bool:
+    def created(self, watch: ClientWatch, response: EncodedWatchResponse) -> bool:
         """Confirm to the client that a watch was created, and return True.
 
         If the client asked for a watch ID that is already in use, reject the watch instead and

@@ -14,7 +14,7 @@ from importlib.util import find_spec
 HOT: dict[str, tuple[str, ...]] = {
     "base": ("crc", "memory_budget", "scheduler", "steps", "task_start"),
     "base/go_text": ("json_strings",),
-    "wire": ("varint", "walking", "stepwise", "stamp", "canonical", "outlines"),
+    "wire": ("varint", "walking", "stepwise", "stamp", "canonical", "outlines", "splicing"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_txn", "hot_client", "v2hot"),
     "core/auth": ("access", "key_ranges", "permissions", "simple_tokens"),
     "core/member": ("apply", "author_runs", "member", "meta", "quota"),
@@ -82,7 +82,7 @@ HOT: dict[str, tuple[str, ...]] = {
 # compile time and makes them run about 5% slower.
 HOTTEST: dict[str, tuple[str, ...]] = {
     "base": ("crc", "memory_budget", "scheduler", "steps"),
-    "wire": ("varint", "walking", "canonical"),
+    "wire": ("varint", "walking", "canonical", "splicing"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_client"),
     "core/member": ("apply", "member"),
     "core/mvcc": (
