@@ -29,7 +29,7 @@ from petcd.core.raft.types import Entry
 from petcd.server.engine import Engine
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.lease import LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest
-from petcd.wire.stamp import CLIENT_MARK, STAMP_BYTES
+from petcd.wire.stamp import STAMP_BYTES
 from petcd.wire.v2request import Request
 from sim.check.invariants import Invariants, broken
 from sim.check.member import MemberChecks
@@ -123,7 +123,7 @@ class LeaseRecord:
             return _Change(grant.ID, grant.TTL, process.now_s())
         if kind == LEASE_REVOKE:
             lease_id = LeaseRevokeRequest.decode(body).ID
-            payload = entry.data[:-STAMP_BYTES].removesuffix(CLIENT_MARK)
+            payload = entry.data[:-STAMP_BYTES]
             return _Change(lease_id, 0, process.now_s(), payload not in self.requested)
         if kind == LEASE_CHECKPOINT:
             self.checkpoints[entry.index, entry.term] = ends_s = {

@@ -6,8 +6,8 @@ The stamp is the last protobuf field of an InternalRaftRequest, a bare v2 reques
 etcd and petcd before 0.4.0 skip it as an unknown field, and write no stamps. Applying an entry
 never depends on the stamp. `petcd.server.cycle.request_ids` explains what the stamp guarantees.
 
-A mark, field 2046, can precede the stamp. It is 1 if a member has proposed the entry without a
-client, and 2 if a client has requested a kind of entry that members also propose by themselves.
+Field 2046 precedes the stamp with the value 1 if a member has proposed the entry without a client.
+This mark tells an expiry from a client's request. petcd 0.7.0 also writes other values.
 
 A snapshot record in the WAL ends with the stamp of the last stamped entry that it covers, if the
 member knows that stamp.
@@ -20,7 +20,6 @@ from petcd.wire.varint import DecodeError, read_varint
 
 STAMP_BYTES: Final = 25
 OWN_MARK: Final = b"\xf0\x7f\x01"
-CLIENT_MARK: Final = b"\xf0\x7f\x02"
 _START: Final = b"\xfa\x7f\x16"  # the field's tag and length
 _TIME_BYTES: Final = 6
 _TIME_MS_MAX: Final = (1 << 48) - 1
@@ -53,11 +52,11 @@ def stamp_field(data: bytes) -> bytes:
     return stamp if stamp and _is_field_boundary(data, len(data) - STAMP_BYTES) else b""
 
 
-def has_mark(data: bytes, mark: bytes) -> bool:
-    """Whether `mark` precedes the stamp of an entry's payload."""
+def has_own_mark(data: bytes) -> bool:
+    """Whether `OWN_MARK` precedes the stamp of an entry's payload."""
     end = len(data) - STAMP_BYTES
-    is_there = bool(stamp_of(data)) and data.endswith(mark, 0, end)
-    return is_there and _is_field_boundary(data, end - len(mark))
+    is_there = bool(stamp_of(data)) and data.endswith(OWN_MARK, 0, end)
+    return is_there and _is_field_boundary(data, end - len(OWN_MARK))
 
 
 def _is_field_boundary(data: bytes, boundary: int) -> bool:

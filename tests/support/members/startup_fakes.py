@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 from petcd.core.cluster import MemberInfo, Membership
 from petcd.core.cluster.startup import Report, Silence, Standing
+from petcd.core.member import Member
 from petcd.core.raft.log import Log
 from petcd.server.config.settings import default_config
 from petcd.storage.memory import MemoryBackend
@@ -44,7 +45,8 @@ def report(sender: int = 2, standing: Standing = Standing.MEMBER, **fields) -> R
 class StoredMember:
     """The data of member 1, whose log ends at index 9 in term 2."""
 
-    id, term, applied_index, holds_proposals = 1, 2, 9, False
+    id, term, applied_index, holds_proposals, fork = 1, 2, 9, False, None
+    is_provisional = Member.is_provisional
 
     def __init__(self, size: int = 3) -> None:
         self.membership = Membership(backend=MemoryBackend(), cluster_id=OWN.ClusterID, local_id=1)

@@ -5,7 +5,7 @@ import pytest
 from petcd.core.member.apply import PUT, V2
 from petcd.wire.fast.hot import internal_request, parse_internal
 from petcd.wire.kv import PutRequest
-from petcd.wire.stamp import OWN_MARK, encode_stamp, has_mark, proposal_ms
+from petcd.wire.stamp import OWN_MARK, encode_stamp, has_own_mark, proposal_ms
 from petcd.wire.v2request import Request
 
 STAMP = encode_stamp(bytes(range(16)), 1234)
@@ -17,7 +17,7 @@ A_PUT = internal_request(1, PUT, PutRequest(key=b"key").encode())
 )
 def test_the_mark_changes_neither_the_request_nor_its_stamp(data):
     marked = data + OWN_MARK + STAMP
-    assert has_mark(marked, OWN_MARK) and not has_mark(data + STAMP, OWN_MARK)
+    assert has_own_mark(marked) and not has_own_mark(data + STAMP)
     assert (parse_internal(marked), proposal_ms(marked)) == (parse_internal(data), 1234)
 
 
@@ -27,7 +27,7 @@ def test_the_mark_changes_neither_the_request_nor_its_stamp(data):
     ids=["empty", "only a stamp", "no stamp", "another ending", "malformed"],
 )
 def test_the_mark_must_be_a_field_before_a_stamp(data):
-    assert not has_mark(data, OWN_MARK)
+    assert not has_own_mark(data)
 
 
 @pytest.mark.parametrize(("imitation", "stamp"), [(OWN_MARK, STAMP), (OWN_MARK + STAMP, b"")])
@@ -38,4 +38,4 @@ def test_a_clients_value_or_user_name_cannot_imitate_the_mark(imitation, stamp):
         b"\x22%c%b" % (len(put.encode()), put.encode()),
     ):
         assert (data + stamp).endswith(OWN_MARK + STAMP)
-        assert not has_mark(data + stamp, OWN_MARK)
+        assert not has_own_mark(data + stamp)

@@ -11,7 +11,7 @@ from petcd.base.buckets import Buckets
 from petcd.core.auth import Identity
 from petcd.core.mvcc.authors import encode_author, record
 from petcd.core.mvcc.store import Store
-from petcd.wire.stamp import CLIENT_MARK, OWN_MARK, has_mark, proposal_ms, stamp_of
+from petcd.wire.stamp import has_own_mark, proposal_ms, stamp_of
 
 _ROOT: Final = "root"
 
@@ -37,9 +37,9 @@ class AuthorRuns:
             return
         self._record()
         user: str | None = "" if who is None else who.user
-        if may_be_expiry and has_mark(data, OWN_MARK):
+        if may_be_expiry and has_own_mark(data):
             user = ""  # An expiry runs as root, but no user has requested it.
-        elif is_revocation and user == _ROOT and not has_mark(data, CLIENT_MARK):
+        elif is_revocation and user == _ROOT and not stamp_of(data):
             user = None  # etcd writes an expiry exactly like a revocation by root.
         self._author = encode_author(proposal_ms(data), user)
         self._stamp = b"" if may_be_expiry else stamp_of(data)

@@ -8,7 +8,7 @@ As in etcd, requests stay queued while there is no leader, because a leader may 
 they time out. A request whose caller has gone is dropped instead of being proposed.
 `pending_requests` tracks all three kinds until their outcome is known. Every entry gets a stamp as
 it is passed to Raft (see `request_ids`). This module also marks the entries that no client has
-requested, which a forced recovery does not count as writes.
+requested, which are no writes (`petcd.core.member.writes`).
 """
 
 from contextlib import suppress
@@ -18,7 +18,6 @@ from petcd.api.service_host import Applied
 from petcd.base.scheduler import CallerGone
 from petcd.core.cluster import kinds
 from petcd.core.member import Member
-from petcd.core.member.apply import LEASE_REVOKE
 from petcd.core.member.errors import NoLeader, NotLeader, Stopped, V2NotWritable
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange
@@ -30,11 +29,9 @@ from petcd.server.cycle.proposal_queue import DONE, PROPOSED, Proposal
 from petcd.server.cycle.request_ids import RequestIds
 from petcd.server.peers.v2_entries import is_v2_request
 from petcd.server.process.loop_and_clocks import Loop
-from petcd.wire.stamp import CLIENT_MARK, OWN_MARK
+from petcd.wire.stamp import OWN_MARK
 
 _NOT_BLOCKED: Final = -1
-# Without a mark, a revocation could also be an expiry that an older member has proposed.
-_LEASE_REVOKE_TAG: Final = LEASE_REVOKE << 3 | 2
 
 
 class Proposals:
@@ -86,8 +83,6 @@ class Proposals:
         caller: object = None,
     ) -> None:
         """Queue an encoded internal request. `petcd.api.service_host.Host.propose` has details."""
-        if data and data[0] == _LEASE_REVOKE_TAG:
-            data += CLIENT_MARK
         self._enqueue(self._new(request_id, data, finish, context, caller))
 
     def propose_own[ContextT](

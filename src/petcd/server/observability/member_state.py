@@ -19,7 +19,7 @@ from petcd.core.cluster.join_rules import Applicant
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.cluster.startup import Candidate, Standing, shares_url, standing_of
 from petcd.core.member import Member
-from petcd.core.member.forced_recovery import has_writes, last_write
+from petcd.core.member.writes import last_write, may_have_writes
 from petcd.storage.anchors import real_paths
 from petcd.wire.doctor import StateFacts
 
@@ -178,8 +178,8 @@ def _about_requester(
     return {
         "standing": standing,
         "provisional": is_provisional,
-        "last_write": last_write(member),
-        "has_writes": has_writes(member),
+        "last_write": member.fork.last_write if member.fork else last_write(member.log),
+        "has_writes": may_have_writes(member.log, member.store.revision),
         "lists_urls": any(shares_url(peer, applicant) for peer in membership.members()),
         "acknowledged": own_match if replica is None else replica.match,
         "voters": [format_id(voter.id) for voter in voters_of(membership.members())],

@@ -33,7 +33,7 @@ from petcd.core.cluster.startup import (
     standing_of,
 )
 from petcd.core.member import Member
-from petcd.core.member.forced_recovery import last_write
+from petcd.core.member.writes import last_write
 from petcd.core.raft.changes import decode_conf_change
 from petcd.core.raft.errors import ConfChangeCorrupt
 from petcd.core.raft.types import ConfChangeType, Entry
@@ -79,7 +79,7 @@ class IdentityCheck:
 
         Without `of_peers`, these are only the URLs at which the original of a copy would run.
         """
-        known, own_id = _known_members(self._member), self._member.id
+        known, own_id = known_members(self._member), self._member.id
         asked = [each for each in known if not shares_url(each, self._applicant)]
         if not of_peers:
             # The copy of a one-member cluster has no peers that it could disturb.
@@ -192,7 +192,7 @@ async def confirmed_standing(link: Link, stored: Stored, applicant: Applicant) -
 
 def stored_identity(member: Member, applicant: Applicant) -> Stored:
     """Describe the data of a member for a process that has the flags of `applicant`."""
-    known, membership = _known_members(member), member.membership
+    known, membership = known_members(member), member.membership
     standing = standing_of(membership, member.id, applicant)
     records = {standing_as(each, applicant) for each in known if each.id == member.id}
     if records and not member.is_removed:
@@ -206,11 +206,11 @@ def stored_identity(member: Member, applicant: Applicant) -> Stored:
         term=member.term,
         voters=frozenset({voter.id for voter in voters_of(known)} | added),
         is_alone={each.id for each in known} == {member.id},
-        last_write=last_write(member),
+        last_write=last_write(member.log),
     )
 
 
-def _known_members(member: Member) -> list[MemberInfo]:
+def known_members(member: Member) -> list[MemberInfo]:
     """Return the stored member list, and the members that unapplied entries add or update."""
     return [*member.membership.members(), *members_in(_unapplied(member))]
 

@@ -28,7 +28,7 @@ from petcd.core.cluster.startup import (
     Standing,
     reported_removal,
 )
-from petcd.core.member.forced_recovery import has_writes
+from petcd.core.member.writes import may_have_writes
 from petcd.core.raft.errors import AcknowledgedEntriesLost
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
@@ -117,7 +117,7 @@ class IdentityReview:
 
     def id_removed(self, url: str) -> None:
         """Handle the removal of this member's ID in the other history at `url` (`removed_id`)."""
-        if self._is_ending or has_writes(self._member):
+        if self._is_ending or may_have_writes(self._member.log, self._member.store.revision):
             return
         self.stop()
         try:

@@ -19,7 +19,7 @@ Holding can be undone, so a sign may be outdated. Abandoning lasts, and needs on
   is only for etcd, and for members to which this member cannot connect. It assumes
   that the members have similar election timeouts.
 
-The Raft log stores whether a recovery is accepted, and `member/force` whether it is abandoned.
+`record` stores whether a recovery is accepted, and `member/force` whether it is abandoned.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from enum import Enum, auto
 
 from petcd.core.cluster.startup import Report, has_former_quorum
 from petcd.core.member import Member
-from petcd.core.member.forced_recovery import has_writes, last_write, provisional_removals
+from petcd.core.member.writes import may_have_writes
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
@@ -96,8 +96,6 @@ class Recovery:
         self._check = IdentityCheck(config, member, peers)
         self._now_s = asyncio.get_running_loop().time
         self._state = State.PROVISIONAL
-        self._removed: frozenset[int] = frozenset()  # as of the log's index `_read_index`
-        self._read_index = -1
         self._peers: dict[int, _Peer] = {}
         self._logged_sign = ""
         self._has_new_sign = False
@@ -113,15 +111,9 @@ class Recovery:
 
         An earlier removal stays final, because this member may have acknowledged writes since.
         """
-        member = self._member
-        last_index = member.log.last
-        if _NEXT[self._state] and self._read_index != last_index:
-            self._removed, self._read_index = provisional_removals(member), last_index
-            if not self._removed:
-                self._enter(State.ACCEPTED)
-        if self._state is State.ACCEPTED:
-            return False
-        return peer_id in self._removed or not member.membership.is_removed(peer_id)
+        if self._member.fork is None and _NEXT[self._state]:
+            self._enter(State.ACCEPTED)
+        return self._member.is_provisional(peer_id)
 
     def called(self, caller: Caller) -> None:
         """Hold back writes if a request is from a new member or a new leader, or shows a commit."""
@@ -173,7 +165,8 @@ class Recovery:
         advances their commit index, which is a new sign.
         """
         member = self._member
-        empty = {r.member_id for r in reports.values() if not r.has_writes and has_writes(member)}
+        has_writes = may_have_writes(member.log, member.store.revision)
+        empty = {r.member_id for r in reports.values() if not r.has_writes and has_writes}
         for peer in filter(None, map(self._peers.get, empty)):
             peer.leads_since_s = peer.led_s  # These signs must not count once the peer has exited.
             peer.has_committed &= self._has_new_sign
@@ -186,7 +179,8 @@ class Recovery:
 
     def _sign(self, peers: Mapping[int, _Peer], reports: Mapping[str, Report]) -> str:
         """Return what suggests that one of `peers` is in contact with a quorum, or ""."""
-        by_id, own = {each.member_id: each for each in reports.values()}, last_write(self._member)
+        by_id = {each.member_id: each for each in reports.values()}
+        own = self._member.fork.last_write if self._member.fork else ()
         signs = []
         for peer_id, peer in peers.items():
             report, urls = by_id.get(peer_id), ",".join(peer.latest.peer_urls)

@@ -14,7 +14,7 @@ from petcd.base.data_faults import Fault
 from petcd.base.frozen import Frozen
 from petcd.base.reasons import CORRUPT_DATABASE, IS_CORRUPT
 from petcd.core.cluster import format_id
-from petcd.core.member.forced_recovery import shows_writes
+from petcd.core.member.writes import shows_writes
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
@@ -23,11 +23,12 @@ from petcd.server.start.bootstrap import restart
 from petcd.server.start.bootstrap_expect import confirm_members, with_members
 from petcd.server.start.first_start import check_restored
 from petcd.server.start.force_flag import must_act, record_use
-from petcd.server.start.identity import MustRejoin, check_identity
+from petcd.server.start.identity import MustRejoin, check_identity, known_members
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.intact_rows import with_losses
 from petcd.server.start.lost_wal import may_rejoin
 from petcd.server.start.opening import Opened
+from petcd.server.start.record import resume_recovery
 from petcd.server.start.removed_id import check_not_removed, forget_removal
 from petcd.server.start.repair import MustBeReplaced, NamedByAlarm, Repair
 from petcd.server.start.repair_copy import RepairFailed
@@ -77,6 +78,9 @@ class Restart(Frozen):
             raise
         if not had_database:  # The member has rebuilt the database from the WAL or a peer.
             state.repaired = Fault.MISSING
+        # A joining member can have another member's recovery at the end of its log.
+        if any(each.id == opened.member.id for each in known_members(opened.member)):
+            resume_recovery(self.data_dir, opened.member)
         state.member = opened.member
         self.files.callback(setattr, state, "member", None)
         if not config.join.urls and is_outdated(config, opened.member.membership.members()):
@@ -90,7 +94,7 @@ class Restart(Frozen):
             forget_removal(self.data_dir)
         else:
             # The member had no write when it recorded its removal, but may truncate its log later.
-            if not shows_writes(opened.member):
+            if not shows_writes(opened.member.log, opened.member.store.revision):
                 await check_not_removed(opened.member.id, self.data_dir, peers)
             await check_restored(opened, peers)
             if why := await check_identity(config, opened.member, peers, state, log):

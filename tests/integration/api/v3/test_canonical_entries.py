@@ -8,7 +8,7 @@ import pytest
 from petcd.client.errors import ClientError
 from petcd.wire.fast.hot import parse_internal
 from petcd.wire.internal import InternalRaftRequest
-from petcd.wire.stamp import CLIENT_MARK, OWN_MARK, stamp_field
+from petcd.wire.stamp import OWN_MARK, stamp_field
 from tests.support.members.running_member import starting
 from tests.support.protocols.varied_encodings import requests, varied
 
@@ -25,7 +25,7 @@ def test_varied_requests_become_the_entries_of_their_canonical_forms(start, seed
                 member.connection.unary(path.encode(), encode(request), 10.0)
         for data in entries:
             canonical = InternalRaftRequest.decode(data).encode()
-            marks = (b"", OWN_MARK, CLIENT_MARK)
+            marks = (b"", OWN_MARK)
             assert data in [canonical + mark + stamp_field(data) for mark in marks]
         found = [parse_internal(data)[1:] for data in entries]
         return [(field, body) for field, body in found if field < 1300]  # not the member's own

@@ -13,7 +13,7 @@ from petcd.wire.fast.hot import internal_request
 from petcd.wire.history import ChangesRequest
 from petcd.wire.kv import CompactionRequest, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
-from petcd.wire.stamp import CLIENT_MARK, OWN_MARK, encode_stamp
+from petcd.wire.stamp import OWN_MARK, encode_stamp
 from tests.unit.core.member.conftest import Rig
 
 UNKNOWN = (0, None)
@@ -80,14 +80,16 @@ def test_users_that_share_a_stamp_each_get_their_own_revisions(secure):
 
 def test_an_expiry_is_not_attributed_to_root(secure):
     revocations = []
-    for lease, mark in enumerate((OWN_MARK, CLIENT_MARK, b"", OWN_MARK), 1):
+    # The time 0 stands for etcd, which writes no stamp. petcd 0.7.0 marks a client's revocation.
+    origins = (7, OWN_MARK), (7, b""), (0, b""), (7, b"\xf0\x7f\x02"), (7, OWN_MARK)
+    for lease, (time_ms, mark) in enumerate(origins, 1):
         write(secure, signed(secure, LEASE_GRANT, LeaseGrantRequest(ID=lease, TTL=9), 1, "root"))
         write(secure, signed(secure, PUT, PutRequest(key=b"%d" % lease, lease=lease), 1, "root"))
         request = LeaseRevokeRequest(ID=lease)
-        revocations.append(signed(secure, LEASE_REVOKE, request, 7, "root", mark))
+        revocations.append(signed(secure, LEASE_REVOKE, request, time_ms, "root", mark))
     last = write(secure, *revocations, signed(secure, PUT, PutRequest(key=b"k"), 7, "root"))
-    users = [authors.author_of(secure.backend, n)[1] for n in range(last - 4, last + 1)]
-    assert users == ["", "root", None, "", "root"]
+    users = [authors.author_of(secure.backend, n)[1] for n in range(last - 5, last + 1)]
+    assert users == ["", "root", None, "root", "", "root"]
 
 
 def test_a_value_that_looks_like_a_stamp_gives_no_time():

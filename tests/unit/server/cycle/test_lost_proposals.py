@@ -16,7 +16,7 @@ from petcd.wire.auth import AuthRoleAddRequest
 from petcd.wire.fast.hot import internal_request, parse_internal
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseRevokeRequest
-from petcd.wire.stamp import OWN_MARK, has_mark
+from petcd.wire.stamp import has_own_mark
 from tests.unit.server.test_v2_in_order import Queue
 
 TERM_PROP = MessageType.TERM_PROP
@@ -121,9 +121,7 @@ class Failover:
         log = self.cluster[name].member.log
         entries = map(log.entry, range(self._start_index + 1, log.last + 1))
         return [
-            e
-            for e in entries
-            if e.type == EntryType.NORMAL and e.data and not has_mark(e.data, OWN_MARK)
+            e for e in entries if e.type == EntryType.NORMAL and e.data and not has_own_mark(e.data)
         ]
 
     def applied_writes(self):

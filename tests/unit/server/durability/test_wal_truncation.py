@@ -1,12 +1,10 @@
 """Large entries trigger log truncation by size, both in memory and in the WAL."""
 
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any
 
 import pytest
 
-from petcd.core.member.forced_recovery import is_provisional
 from petcd.server.durability import wal_truncation
 
 VALUE = bytes(100_000)
@@ -55,24 +53,6 @@ def test_entries_replayed_at_startup_count_toward_truncation(
         assert entries_held(cluster, "a") < 25
         cluster.stop("a")
         cluster.start("a")
-
-
-def test_the_log_of_a_forced_recovery_is_truncated_only_after_a_write(
-    in_memory_cluster: Callable[..., Any],
-) -> None:
-    cluster = in_memory_cluster("a", "b", "c")
-    cluster.run_until(cluster.leader)
-    put(cluster, "a", b"small")
-    for name in "abc":
-        cluster.stop(name)
-    cluster["a"].config = replace(cluster["a"].config, force_new_cluster=True, snapshot_count=1)
-    cluster.start("a")
-    cluster.run(10.0)
-    assert is_provisional(cluster["a"].member)
-    held = entries_held(cluster, "a")
-    put(cluster, "a", b"small")
-    cluster.run(1.0)
-    assert entries_held(cluster, "a") < held
 
 
 def test_some_entries_are_retained_for_followers(in_memory_cluster: Callable[..., Any]) -> None:

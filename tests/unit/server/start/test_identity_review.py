@@ -8,6 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from petcd.core.cluster.startup import Standing
+from petcd.core.member.writes import Fork
 from petcd.core.raft.errors import AcknowledgedEntriesLost
 from petcd.server.observability.member_state import MemberState
 from petcd.server.peers.rafthttp.identity import Caller
@@ -28,14 +29,13 @@ from tests.support.members.startup_fakes import (
 
 @pytest.fixture
 def peers(monkeypatch):
-    monkeypatch.setattr(recovery, "provisional_removals", lambda member: ())
     return Peers(monkeypatch, identity)
 
 
 @pytest.fixture
 def forced(peers, monkeypatch):
     """Return a function that starts a member whose recovery has removed the members 2 and 3."""
-    monkeypatch.setattr(recovery, "provisional_removals", lambda member: {2, 3})
+    monkeypatch.setattr(StoredMember, "fork", Fork(11, (2, 9), (2, 3)))
     monkeypatch.setattr(recovery, "join_client", peers.join_client)
     monkeypatch.setattr(identity_review, "abandon", lambda *_: DataUnusable("split"))
     return functools.partial(Running, 1, joins=False, client=peers)
@@ -211,7 +211,7 @@ async def test_only_a_new_read_of_the_old_cluster_ends_a_recovery_without_writes
     if ending is OSError:
         monkeypatch.setattr(identity_review, "abandon", disk_is_full)
     elif ending is None:
-        monkeypatch.setattr(recovery, "provisional_removals", lambda member: ())
+        monkeypatch.setattr(StoredMember, "fork", None)
     running = forced()
     for peer in (2, 3):  # Voters that were frozen still report their leader.
         running.review.called(Caller(peer, [url(peer)]))
