@@ -13,8 +13,8 @@ import posixpath
 import re
 import socket
 import time
-from collections.abc import Callable, Mapping
-from typing import Any, Final
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
 
 lazy import ifaddr
 
@@ -26,7 +26,7 @@ from petcd.tools.config_render.sorted_keys import SortedKeys
 from petcd.tools.go_template.values import ANY, Fault, Function, Record, kind_of
 
 SEQUENCE_MAX: Final = 1_000_000
-_PATTERN: Final = re.compile(r"\*|\?|\[(\^?)((?:\\.|[^\]\\])+)\]|\\(.)|([^*?\[\\])", re.DOTALL)
+_PATTERN: Final = re.compile(r"\*|\?|\[(\^?)((?:\\.|[^\]\\])+)\]|\\(.)|([^*?\[\\]+)", re.DOTALL)
 # In brackets, a backslash only makes the next character literal: `[\d]` is the letter d.
 _CLASS_MEMBER: Final = re.compile(r"(?:\\|(?!-))(.)", re.DOTALL)
 
@@ -36,23 +36,42 @@ def pair(key: str, value: str) -> Record:
     return Record("memkv.KVPair", {"Key": key, "Value": value})
 
 
-def matcher(pattern: str) -> Callable[[str], bool]:
-    """Compile a pattern of Go's `path.Match` to a predicate. Raises Fault."""
-    expression, position = "", 0
+class _Wildcard(NamedTuple):
+    """A part of a pattern: literal text, and what must match the rest of that path segment."""
+
+    literal: str
+    rest: re.Pattern[str]
+
+
+def _parse_pattern(pattern: str) -> tuple[list[_Wildcard], str]:
+    """Split a pattern of Go's `path.Match` into its wildcards and the literal text after them.
+
+    Raises Fault.
+    """
+    parts, literal, expression, position = [], "", "", 0
     while position < len(pattern):
         match = _PATTERN.match(pattern, position)
         if match is None:
             raise Fault(f"the pattern {pattern!r} has an unclosed bracket or a trailing backslash")
         position = match.end()
-        if match[0] in "*?":
-            expression += "[^/]" + match[0].replace("?", "")
+        if match[0] in ("*", "?"):
+            expression += "." + match[0].replace("?", "")
         elif match[2] is not None:
             inside = _CLASS_MEMBER.sub(lambda each: re.escape(each[1]), match[2])
-            expression += f"(?!/)[{match[1]}{inside}]"
+            expression += f"[{match[1]}{inside}]"
+        elif not expression:
+            literal += match[3] or match[4]
         else:
-            expression += re.escape(match[3] or match[4])
+            text, slash, following = (match[3] or match[4]).partition("/")
+            expression += re.escape(text)
+            if slash:
+                parts.append((literal, expression))
+                literal, expression = slash + following, ""
+    if expression:
+        parts.append((literal, expression))
+        literal = ""
     try:
-        return re.compile(expression, re.DOTALL).fullmatch  # type: ignore[return-value]
+        return [_Wildcard(text, re.compile(rest, re.DOTALL)) for text, rest in parts], literal
     except re.error:
         raise Fault(f"the pattern {pattern!r} has a reversed character range") from None
 
@@ -60,10 +79,10 @@ def matcher(pattern: str) -> Callable[[str], bool]:
 class Keys:
     """The keys that are visible to one template, and the functions that read them."""
 
-    def __init__(self, values: Mapping[str, str], *, is_jinja: bool = False) -> None:
+    def __init__(self, keys: SortedKeys, *, is_jinja: bool = False) -> None:
         """`is_jinja` selects the syntax of the advice in error messages."""
-        self._values = values
-        self._sorted = SortedKeys(values)
+        self._values = keys.values
+        self._sorted = keys
         self._is_jinja = is_jinja
 
     def functions(self) -> dict[str, Function]:
@@ -107,14 +126,23 @@ class Keys:
 
     def pairs(self, pattern: str) -> list[Record]:
         """Implement `gets`: return the matching key-value pairs, sorted by key."""
-        matches = matcher(pattern)
-        candidates = self._sorted.starting_with(re.split(r"[*?\[\\]", pattern, maxsplit=1)[0])
-        return [pair(key, self._values[key]) for key in candidates if matches(key)]
+        wildcards, ending = _parse_pattern(pattern)
+        paths = [""]
+        for number, (literal, rest) in enumerate(wildcards, 1):
+            is_last = number == len(wildcards) and not ending
+            starts, paths = [path + literal for path in paths], []
+            for start in starts:
+                leaves, folders = self._sorted.children(start)
+                found = leaves if is_last else folders
+                paths += [path for path in found if rest.fullmatch(path, len(start))]
+        keys = sorted([path + ending for path in paths])
+        return [pair(key, self._values[key]) for key in keys if key in self._values]
 
-    def _parts_below(self, folder: str) -> list[list[str]]:
-        """Return the path segments, relative to `folder`, of each key under `folder`."""
+    def _children(self, folder: str) -> tuple[list[str], list[str]]:
+        """Return the names of the keys and of the folders that are directly in `folder`."""
         above = posixpath.normpath(folder).rstrip("/") + "/"
-        return [key[len(above) :].split("/") for key in self._sorted.starting_with(above)]
+        leaves, folders = self._sorted.children(above)
+        return [key[len(above) :] for key in leaves], [path[len(above) :] for path in folders]
 
     def names(self, folder: str) -> list[str]:
         """Implement `ls`: return the sorted names of the direct children of `folder`.
@@ -123,11 +151,11 @@ class Keys:
         segment, such as `db` for `/app/db`.
         """
         own = {posixpath.basename(folder)} if folder in self._values else set()
-        return sorted({parts[0] for parts in self._parts_below(folder)} | own)
+        return sorted(own.union(*self._children(folder)))
 
     def folders(self, folder: str) -> list[str]:
         """Implement `lsdir`: list the direct children that have children of their own."""
-        return sorted({parts[0] for parts in self._parts_below(folder) if len(parts) > 1})
+        return sorted(self._children(folder)[1])
 
 
 # -- values ----------------------------------------------------------------------------------------

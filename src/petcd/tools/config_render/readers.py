@@ -1,7 +1,10 @@
 """Reads the keys that the template resources need, and waits for those keys to change.
 
 The v3 reader reads all keys in pages, at one revision. It waits on one stream that has a watch for
-each key range.
+each key range. After a change, it asks the cluster which ranges differ from its copy, and reads
+only those. It does not apply the watches' events, as the client's cache of one prefix does: the
+events of a transaction reach separate watches at different times, and a file must never have only
+a part of a transaction.
 
 The v2 reader sends one request for each configured key. It waits by long-polling the common parent
 directory of all configured keys. The long poll starts after the etcd index that the first read
@@ -15,15 +18,19 @@ the caller reads all keys again.
 import posixpath
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
-from typing import Final, Protocol
+from itertools import batched
+from typing import Final, NamedTuple, Protocol
 
+from petcd.client import methods
 from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.watcher import Watcher, is_stop
 from petcd.client.codecs import BYTES
-from petcd.client.errors import TRANSIENT, ClientError, Compacted, PermissionDenied
+from petcd.client.errors import TRANSIENT, ClientError, Compacted, InvalidArgument, PermissionDenied
 from petcd.client.history import History
+from petcd.client.requests.call import Call
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
 from petcd.client.results import KeyValue
@@ -38,6 +45,8 @@ from petcd.client.v2.errors import (
 from petcd.client.v2.keys import Keys, Node
 from petcd.client.watch_session import WatchUpdate
 from petcd.tools.config_render.resources import is_below
+from petcd.wire.header import ResponseHeader
+from petcd.wire.kv import TxnRequest, TxnResponse
 from petcd.wire.ranges import prefix_end
 from petcd.wire.watch import WatchCreateRequest
 
@@ -55,6 +64,11 @@ TICK_S: Final = 2.0
 V2_SILENT_TICKS: Final = 15
 """A v2 watch cannot tell a dead member from quiet keys, so it compares the keys after this many
 ticks."""
+PROBES_MAX: Final = 100
+"""How many ranges one transaction checks for changes. The default `--max-txn-ops` is 128."""
+
+type _Range = tuple[bytes, bytes]
+"""The `key` and `range_end` of a request."""
 
 
 class Unreachable(Exception):
@@ -118,6 +132,13 @@ class Outage:
         self._since = None
 
 
+class _Contents(NamedTuple):
+    """The value and the modification revision of each key in a range."""
+
+    values: dict[str, str]
+    revisions: dict[str, int]
+
+
 class _Snapshot:
     """Reads several key ranges as one consistent snapshot. The first response determines the
     revision, and all later requests read at that revision."""
@@ -129,8 +150,42 @@ class _Snapshot:
         self.revision = 0
         self.values: dict[str, str] = {}
         self.revisions: dict[str, int] = {}
-        self.ranges: list[tuple[bytes, bytes]] = []
-        """The `key` and `range_end` of each range that the user was permitted to read."""
+        self.ranges: dict[_Range, _Contents] = {}
+        """Each range that the user was permitted to read."""
+        self._unchanged: dict[_Range, _Contents] = {}
+
+    def reuse(self, ranges: dict[_Range, _Contents], revision: int) -> None:
+        """Find out which of the `ranges`, as read at `revision`, need not be read again.
+
+        A range is unchanged if it has no newer key, and the same number of keys.
+        """
+        # A rejection, for example of so many operations, only means that the ranges are read.
+        with suppress(InvalidArgument, PermissionDenied):
+            for batch in batched(ranges, PROBES_MAX, strict=False):
+                response = self._probe(batch, revision)
+                self.revision = self.revision or (response.header or ResponseHeader()).revision
+                if self.revision < revision:  # The cluster was restored.
+                    return
+                for each, result in zip(batch, response.responses, strict=True):
+                    found = result.response_range
+                    if found and not found.kvs and found.count == len(ranges[each].values):
+                        self._unchanged[each] = ranges[each]
+
+    def _probe(self, ranges: Sequence[_Range], revision: int) -> TxnResponse:
+        """Request the count of each range, and one key that is newer than `revision`."""
+        newer = {
+            "limit": 1,
+            "revision": self.revision,
+            "keys_only": True,
+            "min_mod_revision": revision + 1,
+        }
+        probes = [{"request_range": {"key": key, "range_end": end, **newer}} for key, end in ranges]
+        request = TxnRequest.encode_fields({"success": probes})
+        return self._send(Call(methods.TXN, request, TxnResponse.decode, True, "find changes"))
+
+    def _send[T](self, call: Call[T]) -> T:
+        timeout_s, self._timeout_s = self._timeout_s, self._page_timeout_s
+        return self._calls.send(call, timeout_s)
 
     def read(self, root: str, *, children: bool) -> bool:
         """Read the key `root` into `values` or, if `children` is set, the keys under `root/`.
@@ -139,20 +194,25 @@ class _Snapshot:
         """
         key = (root.rstrip("/") + "/" if children else root).encode("utf-8", "surrogateescape")
         end = prefix_end(key) if children else b""
-        wanted = Get(prefix=key) if children else Get(key)
-        scan = Scan(View(BYTES), replace(wanted, revision=self.revision))
         try:
-            while scan.call is not None:
-                timeout_s, self._timeout_s = self._timeout_s, self._page_timeout_s
-                page = self._calls.send(scan.call, timeout_s)
-                scan.received(page)
-                self.revision = self.revision or page.revision
-                self.values.update(map(_decoded, page))
-                self.revisions.update((pair.key, pair.revision) for pair in page)
+            contents = self._unchanged.get((key, end)) or self._scan(key, is_prefix=children)
         except PermissionDenied:
             return False
-        self.ranges.append((key, end))
+        self.values |= contents.values
+        self.revisions |= contents.revisions
+        self.ranges[key, end] = contents
         return True
+
+    def _scan(self, key: bytes, *, is_prefix: bool) -> _Contents:
+        wanted, contents = Get(prefix=key) if is_prefix else Get(key), _Contents({}, {})
+        scan = Scan(View(BYTES), replace(wanted, revision=self.revision))
+        while scan.call is not None:
+            page = self._send(scan.call)
+            scan.received(page)
+            self.revision = self.revision or page.revision
+            contents.values.update(map(_decoded, page))
+            contents.revisions.update((pair.key, pair.revision) for pair in page)
+        return contents
 
 
 def _is_in_trees(key: str, trees: set[str]) -> bool:
@@ -204,7 +264,7 @@ class V3Reader:
         self._outage = outage
         self._on_empty = on_empty
         self._revision = 0
-        self._ranges: list[tuple[bytes, bytes]] = []
+        self._ranges: dict[_Range, _Contents] = {}
         self._watcher: Watcher | None = None
         self._is_broken = False
         self._retry_at = 0.0
@@ -222,6 +282,8 @@ class V3Reader:
 
     def _read(self) -> dict[str, str]:
         snapshot = _Snapshot(self._calls, self._page_timeout_s)
+        if self._watcher is not None:  # Without an unbroken watch, a restore may go unnoticed.
+            snapshot.reuse(self._ranges, self._revision)
         trees: set[str] = set()
         for root in sorted({root for spellings in self._keys for root in spellings}):
             if not _is_in_trees(root, trees):
@@ -237,7 +299,7 @@ class V3Reader:
                 )
         if not self._revision and not snapshot.values:
             self._on_empty()
-        if snapshot.ranges != self._ranges:  # the user's permissions have changed
+        if snapshot.ranges.keys() != self._ranges.keys():  # the user's permissions have changed
             self._close_watcher()
         self._revision, self._ranges = snapshot.revision, snapshot.ranges
         self.revisions = snapshot.revisions

@@ -1,7 +1,7 @@
 """Renders the template resources (the `conf.d/*.toml` files), either once or after every change to
 their keys.
 
-    read all keys -> render, check and replace each file -> undo incomplete changes -> reload
+    read the keys -> render, check and replace each file -> undo incomplete changes -> reload
 
 No `reload_cmd` runs before all files have their final content. Each file is replaced right after
 its check, because the checks and templates of later resources may read it. If a resource fails,
@@ -48,8 +48,31 @@ def _template_text(resource: Resource) -> str:
 
 class _Rendering(NamedTuple):
     template: str
-    values: Mapping[str, str]
+    keys: SortedKeys
     output: str
+
+
+class _Selections:
+    """The keys that each resource can read. A selection is replaced only if its keys change, and
+    resources with the same `keys` and `prefix` share one."""
+
+    def __init__(self) -> None:
+        self._values: Mapping[str, str] = {}
+        self._selected: dict[object, SortedKeys] = {}
+
+    def update(self, wanted: Sequence[Resource], values: Mapping[str, str]) -> None:
+        stored = SortedKeys(values)
+        changed = SortedKeys(dict(values.items() ^ self._values.items()))
+        selected: dict[object, SortedKeys] = {}
+        for name, resource in {(each.keys, each.prefix): each for each in wanted}.items():
+            if name in self._selected and not resource.visible(changed):
+                selected[name] = self._selected[name]
+            else:
+                selected[name] = SortedKeys(resource.visible(stored))
+        self._values, self._selected = dict(values), selected
+
+    def of(self, resource: Resource) -> SortedKeys:
+        return self._selected[resource.keys, resource.prefix]
 
 
 class Renderer:
@@ -66,6 +89,7 @@ class Renderer:
         """Why the latest update has left each of these files outdated."""
         self._reloads = Reloads(output.error_line)
         self._templates: dict[Resource, str] = {}
+        self._selections = _Selections()
         self._renderings: dict[Resource, _Rendering] = {}
         """The last output of each resource, so that a change renders only the files it affects."""
         self._warnings: set[str] = set()
@@ -93,9 +117,10 @@ class Renderer:
         self._templates = {each: _template_text(each) for each in self._wanted}
         self._dependencies.begin(revisions, self._failures.keys(), self._templates)
         self._earlier_warnings, self._warnings, self._failures = self._warnings, set(), {}
+        self._selections.update(self._wanted, values)
         started: set[str] = set()
         try:
-            self._write_all(SortedKeys(values))
+            self._write_all()
             self._restore_dependents()
             for resource in self._wanted:
                 if resource in self._failures:
@@ -119,7 +144,7 @@ class Renderer:
             self._output.error_line(f"Warning: {text}")
         self._warnings.add(text)
 
-    def _write_all(self, stored: SortedKeys) -> None:
+    def _write_all(self) -> None:
         """Write each file. A resource that failed is retried if another file was written after it,
         because its check may need that file."""
         rest = self._wanted
@@ -128,15 +153,15 @@ class Renderer:
             for resource in rest:
                 self._failures.pop(resource, None)
                 try:
-                    if self._write(resource, resource.visible(stored)):
+                    if self._write(resource, self._selections.of(resource)):
                         retries = list(self._failures)
                 except BadResource as error:
                     self._failures[resource] = str(error)
             rest = retries
 
-    def _write(self, resource: Resource, values: Mapping[str, str]) -> bool:
+    def _write(self, resource: Resource, keys: SortedKeys) -> bool:
         """Render one resource, and return whether its file was replaced. Raises BadResource."""
-        if resource.keys and not values:
+        if resource.keys and not keys.values:
             roots = ", ".join([root for spellings in resource.keys for root in spellings])
             problem = f"{resource.path}: found no keys at or under {roots}"
             # In confd 0.16, the prefix of confd.toml replaced the resource's own prefix.
@@ -146,7 +171,7 @@ class Renderer:
                     "to render the file anyway, set only one prefix"
                 )
             self._warn(problem)
-        staged = Staged(resource, self._output_of(resource, values))
+        staged = Staged(resource, self._output_of(resource, keys))
         if self._noop:
             difference = staged.difference()
             if staged.is_new and not difference:
@@ -157,17 +182,13 @@ class Renderer:
             return True
         return False
 
-    def _output_of(self, resource: Resource, values: Mapping[str, str]) -> str:
+    def _output_of(self, resource: Resource, keys: SortedKeys) -> str:
         template, last = self._templates[resource], self._renderings.get(resource)
-        if (
-            last
-            and (last.template, last.values) == (template, values)
-            and reads_only_keys(template)
-        ):
+        if last and last.template == template and last.keys is keys and reads_only_keys(template):
             return last.output
         expanded(resource, "reload_cmd", resource.dest)  # An invalid command keeps the old file.
-        output = rendered(resource, values)
-        self._renderings[resource] = _Rendering(template, values, output)
+        output = rendered(resource, keys)
+        self._renderings[resource] = _Rendering(template, keys, output)
         return output
 
     def _restore_dependents(self) -> None:

@@ -9,6 +9,7 @@ from typing import Any, Final
 from petcd.tools.config_render.functions import FUNCTIONS, Keys
 from petcd.tools.config_render.output_formats import syntax_error
 from petcd.tools.config_render.resources import BadResource, Resource, read_text
+from petcd.tools.config_render.sorted_keys import SortedKeys
 from petcd.tools.config_render.utilities import UTILITIES
 from petcd.tools.go_template.execution import Template
 from petcd.tools.go_template.values import ANY, Fault, Function, Source, TemplateError
@@ -24,12 +25,12 @@ def reads_only_keys(text: str) -> bool:
     return not _OTHER_INPUTS.search(text)
 
 
-def rendered(resource: Resource, values: Mapping[str, str]) -> str:
+def rendered(resource: Resource, keys: SortedKeys) -> str:
     """Execute a resource's template and return the validated output. Raises BadResource.
 
-    `values` holds the keys that the template can read, with their values.
+    `keys` holds the keys that the template can read, with their values.
     """
-    output = _execute(resource, values, resource.template, None, depth=0)
+    output = _execute(resource, keys, resource.template, None, depth=0)
     if resource.output_format and (why := syntax_error(resource.output_format, output)):
         raise BadResource(
             f"{resource.dest} was not replaced: the output is not valid "
@@ -38,15 +39,13 @@ def rendered(resource: Resource, values: Mapping[str, str]) -> str:
     return output
 
 
-def _execute(
-    resource: Resource, values: Mapping[str, str], path: str, data: Any, depth: int
-) -> str:
+def _execute(resource: Resource, keys: SortedKeys, path: str, data: Any, depth: int) -> str:
     def include(name: str, data: Any = None) -> str:
         if os.path.isabs(name) or os.path.normpath(name).split("/")[0] == "..":
             raise Fault(f"include: {name} is outside {resource.templates}")
         if depth == INCLUDE_DEPTH_MAX:
             raise Fault(f"include: more than {depth} levels; check for a cycle")
-        return _execute(resource, values, os.path.join(resource.templates, name), data, depth + 1)
+        return _execute(resource, keys, os.path.join(resource.templates, name), data, depth + 1)
 
     try:
         source = Source(path, text=read_text(path, newline=""))
@@ -59,7 +58,7 @@ def _execute(
     if not source.text and not depth:
         raise BadResource(f"{path} is empty")
     is_jinja = path.endswith(".j2")
-    functions = {**FUNCTIONS, **UTILITIES, **Keys(values, is_jinja=is_jinja).functions()}
+    functions = {**FUNCTIONS, **UTILITIES, **Keys(keys, is_jinja=is_jinja).functions()}
     functions["include"] = Function(include, f"string {ANY}", optional=1)
     if is_jinja:
         return _jinja(source, functions)

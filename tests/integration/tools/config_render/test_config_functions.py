@@ -1,5 +1,7 @@
 """The functions of confd's templates."""
 
+import random
+import re
 from datetime import datetime, timedelta, timezone
 
 import dns.resolver
@@ -7,6 +9,7 @@ import pytest
 
 from petcd.tools.config_render.dates import go_time
 from petcd.tools.config_render.functions import FUNCTIONS, Keys
+from petcd.tools.config_render.sorted_keys import SortedKeys
 from petcd.tools.go_template.execution import Template
 from petcd.tools.go_template.values import Source, TemplateError
 from tests.support.dns.fake_dns import name_server
@@ -24,7 +27,7 @@ VALUES = {
 
 
 def rendered(text: str) -> str:
-    functions = {**FUNCTIONS, **Keys(VALUES).functions()}
+    functions = {**FUNCTIONS, **Keys(SortedKeys(VALUES)).functions()}
     return Template(Source("t", text=text), functions).execute()
 
 
@@ -171,7 +174,7 @@ def test_functions_give_the_results_of_go(text: str, wanted: str) -> None:
 
 
 def test_a_backslash_in_brackets_makes_a_character_literal() -> None:
-    keys = Keys(dict.fromkeys(("/d", "/1", "/b", "/-", "/]"), ""))
+    keys = Keys(SortedKeys(dict.fromkeys(("/d", "/1", "/b", "/-", "/]"), "")))
     for pattern, wanted in ((r"/[\d]", "/d"), (r"/[a\-c\]]", "/- /]"), ("/[a-c]", "/b")):
         assert [each.fields["Key"] for each in keys.pairs(pattern)] == wanted.split()
 
@@ -185,3 +188,22 @@ def test_a_month_can_also_be_used_as_its_name() -> None:
 def test_a_time_out_of_range_is_a_template_error(text: str) -> None:
     with pytest.raises(TemplateError, match="outside the years 1 to 9999"):
         rendered(text)
+
+
+def test_lookups_by_folder_agree_with_a_scan_of_all_keys() -> None:
+    chance = random.Random(1)
+    tokens = {"*": "[^/]*", "?": "[^/]", "[^a]": "[^a/]", "[/b]": "b", "\\/": "/", "\\*": r"\*"}
+    tokens |= {each: each for each in ("/", "/a", "a", "b", "0", "-")}
+    for _ in range(300):
+        names = sorted(
+            {"".join(chance.choices("//ab0-*", k=chance.randint(1, 5))) for _ in range(80)}
+        )
+        keys = Keys(SortedKeys(dict.fromkeys(names, "")))
+        for _ in range(10):
+            pattern = chance.choices(list(tokens), k=chance.randint(0, 5))
+            whole = re.compile("".join([tokens[each] for each in pattern]))
+            found = [each.fields["Key"] for each in keys.pairs("".join(pattern))]
+            assert found == list(filter(whole.fullmatch, names)), pattern
+        below = [name[3:].split("/") for name in names if name.startswith("/a/")]
+        assert keys.names("/a/.") == sorted({parts[0] for parts in below})
+        assert keys.folders("/a") == sorted({parts[0] for parts in below if len(parts) > 1})

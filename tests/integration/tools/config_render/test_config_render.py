@@ -3,6 +3,7 @@
 import errno
 import io
 import os
+import random
 import socket
 import subprocess
 import sys
@@ -22,7 +23,7 @@ from petcd.client.blocking.watcher import Watcher
 from petcd.client.errors import error_of
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
-from petcd.client.transactions import Get
+from petcd.client.transactions import Delete, Get, Put
 from petcd.client.v2.errors import ClusterUnavailable, DeadlinePassed, EndpointFailure, KeysError
 from petcd.tools import config_render
 from petcd.tools.config_render import readers
@@ -238,6 +239,33 @@ def test_a_change_that_was_compacted_before_it_was_seen_still_counts(
         client.compact(client.put("/other", "").revision)
         reader.wait(bool)
         assert reader.read() == {"/web/workers": "3"}
+
+
+@pytest.mark.parametrize("operations_max", [128, 3])
+def test_after_a_change_only_the_changed_ranges_are_read(monkeypatch, operations_max) -> None:
+    chance, scans = random.Random(1), []
+    roots = [f"/r{number}" for number in range(60)]
+    names = [f"{root}{leaf}" for root in roots for leaf in ("", "/a", "/b")]
+    monkeypatch.setattr(readers, "Scan", lambda *given: scans.append(given) or Scan(*given))
+    with (
+        petcd.Server(max_txn_ops=operations_max) as server,
+        server.client() as client,
+        v3_reader(server, roots) as reader,
+    ):
+        reader.read()
+        for number in range(12):
+            existing = [pair.key for pair in client.range(prefix="/")]
+            gone = chance.sample(existing, min(len(existing), 1))
+            new = chance.sample([name for name in names if name not in gone], number % 3)
+            if not gone and not new:
+                continue
+            client.transaction(then=[*map(Delete, gone), *[Put(key, str(number)) for key in new]])
+            reader.wait(bool)
+            scans.clear()
+            stored = client.range(prefix="/")
+            assert reader.read() == {pair.key: pair.value for pair in stored}
+            assert reader.revisions == {pair.key: pair.revision for pair in stored}
+            assert len(scans) <= 3 or operations_max < readers.PROBES_MAX
 
 
 def test_keys_are_read_again_when_their_revision_is_compacted_meanwhile(
