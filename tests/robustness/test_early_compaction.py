@@ -19,7 +19,8 @@ from petcd.cli.ctl.console import Console
 from petcd.client import methods
 from petcd.errors import ClientError, ResourceExhausted
 from petcd.server import retention
-from petcd.wire.retention import BACKUP_HEADER, HistoryReport
+from petcd.wire.member_report import REPORT_PATH, MemberReport
+from petcd.wire.retention import BACKUP_HEADER
 from testkit.clusters import Cluster
 from testkit.member import Member
 from testkit.polling import wait_until
@@ -52,8 +53,8 @@ def start(stack, *members):
 
 
 def report(member):
-    with urllib.request.urlopen(member.peer_url + retention.HISTORY_PATH, b"", WAIT_S) as response:
-        return HistoryReport.decode(response.read())
+    with urllib.request.urlopen(member.peer_url + REPORT_PATH, b"", WAIT_S) as response:
+        return MemberReport.decode(response.read())
 
 
 def log_of(member):

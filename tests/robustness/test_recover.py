@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from petcd.wire.member_report import REPORT_PATH, MemberReport, ReportRequest, Section
 from testkit.clusters import Cluster, fresh_members
 from testkit.polling import wait_until
 from testkit.servers import Server
@@ -44,9 +45,9 @@ def recover(member: Server, *flags: str) -> tuple[int, str]:
 def log_position(member: Server) -> tuple[int, int] | None:
     connection = http.client.HTTPConnection("127.0.0.1", member.peer_port, timeout=TIMEOUT_S)
     try:
-        connection.request("GET", "/petcd/log-position")
-        fields = json.load(connection.getresponse())
-        return fields["term"], fields["index"]
+        connection.request("POST", REPORT_PATH, ReportRequest(sections=Section.POSITION).encode())
+        position = MemberReport.decode(connection.getresponse().read()).position
+        return None if position is None else (position.term, position.index)
     except OSError:
         return None
     finally:

@@ -12,6 +12,10 @@ ACCEPTED = (
     "command etcdutl remove-checksums is gone",
     *(f"name petcd.{kind}Watch.has_news is gone" for kind in ("", "Async")),
     *(f"name petcd.{kind}Lease.tell is gone" for kind in ("", "Async")),
+    *(
+        f"route peer /petcd/{name} is gone"
+        for name in ("facts", "leadership", "log-position", "status")
+    ),
 )
 
 

@@ -55,7 +55,6 @@ from petcd.server.metrics.overload_samples import tenant_families
 from petcd.server.metrics.registry import Metrics
 from petcd.server.observability.rejected_callers import RejectedCallers
 from petcd.server.observability.slow_callers import WINDOW_S, report_slow_callers
-from petcd.server.peer_requests import STATUS_PATH
 from petcd.server.peers.rafthttp.network import PeerNetwork
 from petcd.server.process.loop_and_clocks import Loop
 from petcd.server.tracing.calls import Tracer, traced
@@ -63,6 +62,8 @@ from petcd.transport.call_meter import Sampler
 from petcd.transport.http import HttpHandler
 from petcd.transport.router import Router
 from petcd.wire import rpcs
+from petcd.wire.maintenance import StatusResponse
+from petcd.wire.member_report import Section
 
 # How long a member waits for another member's status, and for its report of recent requests.
 STATUS_TIMEOUT_S = 1.0
@@ -202,7 +203,7 @@ class ClientServices:
             Children=lookups.children,
             Search=lookups.search,
             CheckYaml=check_yaml,
-            Members=OtherMembers(host, self._ask_status).show,
+            Members=OtherMembers(host, self._ask_statuses).show,
             MoveLeader=partial(move_leader, host),
             Samples=samples.show,
             AuditLog=AuditPage(host, None if self._audit is None else self._audit.read).show,
@@ -231,8 +232,9 @@ class ClientServices:
         self._metrics.add(lambda: tenant_families(limits))
         return limits
 
-    def _ask_status(self, member_id: int, done: Respond) -> None:
-        self._calls.ask(member_id, STATUS_PATH, b"", STATUS_TIMEOUT_S, done)
+    async def _ask_statuses(self) -> list[StatusResponse]:
+        survey = await self._engine.context.peer_table.refresh(Section.STATUS, STATUS_TIMEOUT_S)
+        return [each.status for each in survey.reports.values() if each.status is not None]
 
     def _ask_top(self, member_id: int, body: bytes, done: Respond) -> None:
         self._calls.ask(member_id, TOP_PATH, body, REPORT_TIMEOUT_S, done)

@@ -1,7 +1,7 @@
 """Runs automatic compaction, and warns before the database reaches its quota.
 
 Every member samples its revision, stores the samples in its database, and merges those of its peers
-(`POST /petcd/history`). A restarted member, a new member and a new leader therefore all know how
+(`peers.peer_table`). A restarted member, a new member and a new leader therefore all know how
 old the history is. `durability.revision_ages` explains why no clock can make it look older.
 
 Only the leader compacts, with an ordinary compaction entry, so members of any version apply the
@@ -16,17 +16,16 @@ early compaction also needs every member's consent, so the leader asks them agai
 
 If a member does not respond, its last report counts.
 
-    bucket `meta`, key `petcdAges`: the member's own `HistoryReport`; excluded from snapshots
+    bucket `meta`, key `petcdAges`: the member's own `MemberReport`; excluded from snapshots
 
 The row is committed with the revisions that it describes. Applying an entry never reads the row.
 """
 
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 from math import inf
 from random import Random
-from typing import Final, NamedTuple
+from typing import Final
 
 from petcd.api.tasks import Promise, Tasks
 from petcd.core.member.apply import COMPACTION
@@ -43,22 +42,19 @@ from petcd.server.durability.auto_compaction import (
 from petcd.server.durability.quota_forecast import QuotaForecast
 from petcd.server.durability.revision_ages import RevisionAges, Sample
 from petcd.server.observability.log import LogLines
-from petcd.server.peers.network import PeerCalls, call_peer
+from petcd.server.peers.peer_table import PeerTable, Survey
 from petcd.server.runtime import Runtime
 from petcd.storage.backend import Backend
 from petcd.storage.memory import MemoryBackend
-from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import CompactionRequest
-from petcd.wire.retention import HistoryReport
+from petcd.wire.member_report import MemberReport, Section
 
-HISTORY_PATH: Final = "/petcd/history"
 # These intervals shrink to a tenth of a short retention, but not below `INTERVAL_S_MIN`.
 CHECK_S: Final = 1.0
 SAVE_S: Final = 5.0
 INTERVAL_S_MIN: Final = 0.01
 POLL_S: Final = 15.0
-POLL_TIMEOUTS: Final = 2  # how many election timeouts a peer has for its response
 # Writes of this share of the quota cause a check at once.
 BURST_SHARE: Final = 1 / 32
 # The shares of the quota from which a member warns, with a fixed retention and with `auto`.
@@ -71,11 +67,6 @@ OVERTAKEN: Final = "discarding history that a stalled or disconnected backup may
 WARNING: Final = "the database is approaching its quota, at which the cluster rejects writes"
 
 
-class _Received(NamedTuple):
-    report: HistoryReport
-    time_s: float
-
-
 class Retention:
     """The automatic compaction of one member. Call `check` every `interval_s` seconds."""
 
@@ -86,7 +77,7 @@ class Retention:
         backend: Backend,
         is_installing: Callable[[], bool],
         monotonic_s: Callable[[], float],
-        calls: PeerCalls,
+        peers: PeerTable,
         tasks: Tasks,
         config: ServerConfig,
         log: LogLines,
@@ -97,9 +88,8 @@ class Retention:
         self._backend = backend
         self._is_installing = is_installing
         self._monotonic_s = monotonic_s
-        self._calls = calls
+        self._peers = peers
         self._tasks = tasks
-        self._config = config
         self._log = log
         self._mode = config.auto_compaction_mode
         self._kept = read_retention(self._mode, config.auto_compaction_retention)
@@ -113,7 +103,6 @@ class Retention:
         self._polled_s = self._compacted_s = -inf
         self._polled_changes = 0
         self._ages = RevisionAges()
-        self._peers: dict[int, _Received] = {}
         self._forecast: QuotaForecast | None = None
         self._is_deciding = self._is_settling = self._is_stopped = False
         self._wake_bytes = -inf  # the headroom at which the next check is due
@@ -168,11 +157,11 @@ class Retention:
         used_bytes = self._backend.size_in_use()
         return self._forecast.full_in_s(self._now_s(), used_bytes, self._runtime.quota_bytes)
 
-    def report(self) -> HistoryReport:
+    def report(self) -> MemberReport:
         """Return what this member knows about its history."""
         runtime, member = self._runtime, self._member
         samples = self._ages.samples(self._now_s())
-        return HistoryReport(
+        return MemberReport(
             member_id=member.id,
             timeline_id=member.timeline_id,
             revisions=[each.revision for each in samples],
@@ -222,7 +211,7 @@ class Retention:
     def _load(self) -> None:
         row = self._backend.get(META, AGES)
         if row is not None:
-            stored = HistoryReport.decode(row)
+            stored = MemberReport.decode(row)
             self._merge(stored)
             self._compact_revision = min(self._compact_revision, stored.compact_revision)
             self._settled_bytes, self._v2_bytes = stored.settled_bytes, stored.v2_bytes
@@ -246,7 +235,7 @@ class Retention:
         if self._ages and not self._is_installing():
             self._backend.put(META, AGES, self.report().encode())
 
-    def _merge(self, report: HistoryReport) -> None:
+    def _merge(self, report: MemberReport) -> None:
         pairs = zip(report.ages_ms, report.revisions, strict=False)
         samples = [Sample(age_ms / 1000, revision) for age_ms, revision in pairs]
         now_s, store = self._now_s(), self._member.store
@@ -282,32 +271,24 @@ class Retention:
         is_old = self._now_s() - self._polled_s >= POLL_S
         return bool(self._member.leader_id) and (has_changed or is_old)
 
-    async def _poll(self) -> None:
-        """Ask the other members for their reports."""
-        member, timeout_s = self._member, POLL_TIMEOUTS * self._config.election_timeout_s
-        self._polled_s, self._polled_changes = self._now_s(), member.membership.changes
-        calls = {
-            each.id: call_peer(self._calls, each.id, HISTORY_PATH, b"", timeout_s)
-            for each in member.membership.members()
-            if each.id != member.id and member.membership.kind_of(each.id)
-        }
-        for peer_id, call in calls.items():
-            status, body = await call
-            with suppress(DecodeError):
-                report = HistoryReport.decode(body if status == 200 else b"")
-                if (report.member_id, report.timeline_id) == (peer_id, member.timeline_id):
-                    self._peers[peer_id] = _Received(report, self._now_s())
-                    self._merge(report)
-        self._peers = {peer_id: self._peers[peer_id] for peer_id in calls if peer_id in self._peers}
+    async def _poll(self) -> Survey:
+        """Ask the other members for their histories."""
+        self._polled_s, self._polled_changes = self._now_s(), self._member.membership.changes
+        survey = await self._peers.refresh(Section.HISTORY)
+        for report in survey.reports.values():
+            if report.timeline_id == self._member.timeline_id:
+                self._merge(report)
+        return survey
 
     def _usage(self) -> Usage | None:
         """Return the input of an early compaction, or None if none is permitted now."""
-        now_s, member, runtime = self._now_s(), self._member, self._runtime
+        member, runtime = self._member, self._runtime
         quotas, v2_bytes, is_fixed = [self._target_bytes], self._v2_bytes, self._is_fixed
         own_holds = runtime.backup_holds.report(runtime.monotonic_s())
         holds = [Hold(each.revision, each.running_ms > 0) for each in own_holds]
-        for report, time_s in self._peers.values():
-            age_s, is_fixed = now_s - time_s, is_fixed or report.has_retention
+        latest = [self._peers.latest(each, Section.HISTORY) for each in self._peers.petcd_ids()]
+        for report, _, received_s in filter(None, latest):
+            age_s, is_fixed = self._tasks.now_s() - received_s, is_fixed or report.has_retention
             # A full disk lowers a member's quota, but only a running member can raise an alarm.
             is_recent = age_s < 2 * POLL_S
             quotas.append(report.quota_bytes if is_recent else report.configured_quota_bytes)
@@ -333,8 +314,8 @@ class Retention:
 
     async def _decide(self) -> None:
         self._is_deciding = True
-        if not await self._compact_regularly():
-            await self._compact_early()
+        if not await self._compact_regularly() and (self._is_early_wanted or self._is_poll_due):
+            await self._compact_early(await self._poll())
         self._is_deciding = False
 
     async def _compact_regularly(self) -> bool:
@@ -355,13 +336,16 @@ class Retention:
                 self._compacted_s = now_s
         return revision > 0
 
-    async def _compact_early(self) -> None:
+    @property
+    def _is_early_wanted(self) -> bool:
         # Without the backups' holds, because the reports that contain them may be outdated.
         usage = self._usage()
-        is_wanted = usage is not None and self._early_revision(usage._replace(holds=()))
-        if not is_wanted and not self._is_poll_due:
+        return usage is not None and self._early_revision(usage._replace(holds=())) > 0
+
+    async def _compact_early(self, survey: Survey) -> None:
+        # A member that has started during the survey has not been asked for its consent.
+        if not {*self._peers.petcd_ids()} <= {*survey.reports, *survey.silent}:
             return
-        await self._poll()
         if (usage := self._usage()) is not None and (revision := self._early_revision(usage)):
             now_s = self._now_s()
             ages_s = [each.age_s for each in self._ages.samples(now_s) if each.revision >= revision]

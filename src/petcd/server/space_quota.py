@@ -38,13 +38,13 @@ from petcd.server.durability.reserves import Reserves
 from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.network import PeerCalls, call_peer
-from petcd.server.retention import HISTORY_PATH, POLL_TIMEOUTS
+from petcd.server.peers.peer_table import SURVEY_TIMEOUTS
 from petcd.server.runtime import Runtime
 from petcd.storage.disk_space import NO_LIMIT
 from petcd.wire.codec import DecodeError
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
-from petcd.wire.retention import HistoryReport
+from petcd.wire.member_report import REPORT_PATH, MemberReport
 
 # How long the database must stay below its quota before the member clears a NOSPACE alarm. The
 # delay lets an operator who follows etcd's procedure (compact, defragment, disarm) still find an
@@ -74,7 +74,7 @@ class _Peer(NamedTuple):
     is_unknown: bool = False
 
 
-def _peer_of(report: HistoryReport, now_s: float) -> _Peer:
+def _peer_of(report: MemberReport, now_s: float) -> _Peer:
     def limit_of(quota_bytes: int) -> int:
         return quota_bytes if quota_bytes > 0 else NO_LIMIT
 
@@ -99,7 +99,7 @@ class SpaceQuota:
         self._quota = runtime.member.applier.quota
         self._calls = calls
         self._election_timeout_s = election_timeout_s
-        self._timeout_s = POLL_TIMEOUTS * election_timeout_s
+        self._timeout_s = SURVEY_TIMEOUTS * election_timeout_s
         self._log = log
         self._peers: dict[int, _Peer] = {}
         self._asking: set[int] = set()
@@ -148,13 +148,13 @@ class SpaceQuota:
     async def _ask(self, peer_id: int) -> None:
         self._asking.add(peer_id)
         was_connected = self._is_connected()
-        status, body = await call_peer(self._calls, peer_id, HISTORY_PATH, b"", self._timeout_s)
+        status, body = await call_peer(self._calls, peer_id, REPORT_PATH, b"", self._timeout_s)
         self._asking.remove(peer_id)
         is_silent = was_connected and self._is_connected()
         peer = self._peers.get(peer_id, _Peer())
         peer = peer._replace(is_silent=is_silent, is_unknown=not is_silent)
         with suppress(DecodeError):
-            report = HistoryReport.decode(body if status == 200 else b"")
+            report = MemberReport.decode(body if status == 200 else b"")
             if (report.member_id, report.timeline_id) == (peer_id, self._member.timeline_id):
                 peer = _peer_of(report, self._runtime.monotonic_s())
         self._peers[peer_id] = peer

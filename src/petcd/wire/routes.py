@@ -202,15 +202,11 @@ PEERS: Final = (
     Route(["/members/state"], _GET, PEER, OWN_PEER, EXEMPT, AUDITED, EARLY),
     Route(["/petcd/confirm"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/exit"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
-    Route(["/petcd/facts"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/history"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
-    Route(["/petcd/leadership"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/links"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/stopping"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
-    Route(["/petcd/log-position"], _GET, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/replace"], _POST, PEER, ANY_PEER, EXEMPT, AUDITED, EARLY),
     Route(["/petcd/state"], _GET, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
-    Route(["/petcd/status"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
     Route(["/petcd/top"], _POST, PEER, ANY_PEER, EXEMPT, UNAUDITED, EARLY),
 )
 ROUTES: Final = (*MONITORING, *V2, *V2_OTHER, *GATEWAY, *CONSOLE, *HOME, EXIT_NOTICE, *PEERS)

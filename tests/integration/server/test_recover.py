@@ -38,6 +38,7 @@ from petcd.transport.tls.contexts import ClientTls, TlsSettings
 from petcd.wire import kv, maintenance
 from petcd.wire.cluster import MemberListRequest, MemberListResponse
 from petcd.wire.fast.hot import internal_request
+from petcd.wire.member_report import REPORT_PATH, MemberReport, PositionReport
 from testkit.polling import wait_until
 from tests.support.harness.shared_group import (
     USER,
@@ -509,12 +510,10 @@ def test_a_member_without_a_member_list_must_report_its_log(
     client = Peers(monkeypatch, peers)
     monkeypatch.setattr(peers, "_accepts", AsyncMock(return_value=True))
     client.serve_members(2, [])
-    pages = {
-        "state": {"cluster_id": cluster_id, "member_id": member_id},
-        "log-position": {"term": index and 2, "index": index},
-    }
-    for name, fields in pages.items():
-        client.serve(f"{url(2)}/petcd/{name}", json.dumps(fields).encode())
+    state = {"cluster_id": cluster_id, "member_id": member_id}
+    client.serve(f"{url(2)}/petcd/state", json.dumps(state).encode())
+    position = None if index is None else PositionReport(term=index and 2, index=index)
+    client.serve(url(2) + REPORT_PATH, MemberReport(position=position).encode())
     timeline = timeline_in(MemoryBackend(), cluster_id=7, member_id=1)
     assert asyncio.run(peers._query(client, *infos(2), 7, timeline)).state.name == expected
 

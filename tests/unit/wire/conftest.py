@@ -33,6 +33,7 @@ PACKAGES = {
     "usage": "petcd",
     "join_request": "petcd",
     "retention": "petcd",
+    "member_report": "petcd",
     "health": "grpc.health.v1",
     "lock": "v3lockpb",
     "take": "petcd",

@@ -5,27 +5,22 @@ response omits unreachable members. It also omits members that run etcd instead 
 etcd does not support this query.
 """
 
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable
 
 from petcd.api.service_host import Host
-from petcd.api.tasks import Promise
 from petcd.api.v3.header import header_message
 from petcd.api.v3.maintenance import status_message
 from petcd.transport.http2.call import CancellableCall
-from petcd.wire.codec import DecodeError
 from petcd.wire.console import MembersRequest, MembersResponse
 from petcd.wire.maintenance import MoveLeaderRequest, MoveLeaderResponse, StatusResponse
 
-AskStatus = Callable[[int, Callable[[int, bytes], None]], None]
-"""A function that requests the status of the member with the given ID. It passes the HTTP status
-and an encoded StatusResponse to the given callback."""
+type AskStatuses = Callable[[], Awaitable[list[StatusResponse]]]
 
 
 class OtherMembers:
     """Handler of the Members method."""
 
-    def __init__(self, host: Host, ask: AskStatus) -> None:
+    def __init__(self, host: Host, ask: AskStatuses) -> None:
         self._host = host
         self._ask = ask
 
@@ -35,22 +30,7 @@ class OtherMembers:
         host = self._host
         response = MembersResponse(statuses=[status_message(host)])
         response.header = header_message(host, host.member.store.revision)
-        asked = [one.id for one in host.member.membership.members() if one.id != host.member.id]
-        left, all_received = len(asked), Promise[None]()
-
-        def received(status: int, body: bytes) -> None:
-            nonlocal left
-            left -= 1
-            if status == 200:
-                with suppress(DecodeError):
-                    response.statuses.append(StatusResponse.decode(body))
-            if not left:
-                all_received.resolve()
-
-        for member_id in asked:
-            self._ask(member_id, received)
-        if asked:
-            await all_received
+        response.statuses += await self._ask()
         return response
 
 

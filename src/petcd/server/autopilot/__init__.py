@@ -11,7 +11,7 @@ safety rules apply unchanged.
     stop_delay      delays the shutdown of a StatefulSet's member while the quorum needs it
     fast_failover   starts an election early when the leader is known to be down
     leadership      transfers leadership; `leader_choice` decides, from the `disk_health` and the
-                    hold-down periods that the members report in `leadership_messages`
+                    hold-down periods that the members report
 
 `initial_password` sets the root password of a new cluster.
 """

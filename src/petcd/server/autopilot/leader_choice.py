@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from petcd.server.autopilot.disk_health import SLOW_S
-from petcd.server.autopilot.leadership_messages import Report
+from petcd.wire.member_report import LeadershipReport
 
 SLOW_DISK = "leave-slow-disk"
 PRIORITY = "prefer-priority"
@@ -41,7 +41,7 @@ class Voter(NamedTuple):
     """A voter and its current report. `is_caught_up` is the leader's judgment."""
 
     id: int
-    report: Report
+    report: LeadershipReport
     is_caught_up: bool = True
 
 

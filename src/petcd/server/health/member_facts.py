@@ -50,7 +50,6 @@ from petcd.server.process.needed_files import (
 from petcd.storage.datadir import DataDir
 from petcd.transport.tls.contexts import ServerTls
 from petcd.version import PETCD_VERSION
-from petcd.wire.codec import DecodeError
 from petcd.wire.doctor import (
     BackupDirectoryFacts,
     CertificateExpiry,
@@ -62,9 +61,8 @@ from petcd.wire.doctor import (
     ScrubFacts,
     Setting,
 )
+from petcd.wire.member_report import MemberReport, ReportRequest, Section
 lazy from petcd.server.backup.service import BackupService
-
-FACTS_PATH = "/petcd/facts"
 
 
 def _settings(config: ServerConfig, files: list[CertificateFile]) -> dict[str, str]:
@@ -110,14 +108,13 @@ def withhold_users(facts: MemberFacts) -> None:
         certificate.name = ""
 
 
-def _pass_on(done: Callable[[int, bytes], None], status: int, body: bytes) -> None:
+def _pass_on(done: Callable[[int, bytes], None], report: MemberReport | Exception | None) -> None:
     """Pass a peer's facts to a caller that may not be root."""
-    try:
-        facts = MemberFacts.decode(body)
-    except DecodeError:
-        facts = MemberFacts()
-    withhold_users(facts)
-    done(status, facts.encode())
+    if isinstance(report, MemberReport) and report.facts is not None:
+        withhold_users(report.facts)
+        done(200, report.facts.encode())
+    else:
+        done(0, b"")
 
 
 def withhold_names(facts: MemberFacts, addresses: Sequence[str] = ()) -> None:
@@ -248,8 +245,9 @@ class OwnFacts:
     def relay(self, member_id: int, done: Callable[[int, bytes], None]) -> None:
         """Ask a peer for its encoded facts, and call `done` with the HTTP status and the body."""
         if running := self._running():
-            reply = partial(_pass_on, done)
-            running.engine.context.calls.ask(member_id, FACTS_PATH, b"", MEMBER_TIMEOUT_S, reply)
+            engine, request = running.engine, ReportRequest(sections=Section.FACTS)
+            asking = engine.context.peer_table.ask(member_id, request, MEMBER_TIMEOUT_S)
+            engine.tasks.serve(asking, _pass_on, done)
         else:
             done(0, b"")
 

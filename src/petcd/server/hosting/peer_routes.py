@@ -12,12 +12,11 @@ from petcd.api.usage.top import TOP_PATH
 from petcd.core.cluster import format_id
 from petcd.server.engine import Engine
 from petcd.server.health.exit_notices import EXIT_PATH
-from petcd.server.health.member_facts import FACTS_PATH, OwnFacts
+from petcd.server.health.member_facts import OwnFacts
 from petcd.server.integrity.peer_hashes import hash_kv_handler
 from petcd.server.integrity.state_for_repair import StateForRepair
 from petcd.server.peer_requests import PATHS, Respond
 from petcd.server.peers.callbacks import UNCONFIRMED, confirm_caller
-from petcd.server.peers.log_position import LOG_POSITION_PATH, serve_log_position
 from petcd.server.peers.network import PeerCalls
 from petcd.server.peers.peer_sockets import authenticates_peers, bypasses_client_auth
 from petcd.server.peers.rafthttp.http_errors import ERROR_HEADERS, send_error
@@ -26,6 +25,8 @@ from petcd.server.peers.rafthttp.port_handler import members_handler, path_of
 from petcd.server.peers.state_download import STATE_PATH
 from petcd.transport.http import Header, HttpHandler, HttpRequest, HttpResponder
 from petcd.version import PETCD_VERSION
+from petcd.wire.doctor import MemberFacts
+from petcd.wire.member_report import REPORT_PATH
 
 _JSON: Header = (b"content-type", b"application/json")
 _PROTOBUF: Header = (b"content-type", b"application/protobuf")
@@ -64,8 +65,7 @@ class PeerRoutes:
             http.STATE_PATH: serve_state,
             "/readyz": serve_state,
             STATE_PATH: repair.handle,
-            LOG_POSITION_PATH: partial(serve_log_position, member),
-            FACTS_PATH: self._facts,
+            REPORT_PATH: self._report,
             EXIT_PATH: self._exit,
             TOP_PATH: self._top,
             **dict.fromkeys(PATHS, self._peer_request),
@@ -80,13 +80,13 @@ class PeerRoutes:
         body = b"true" if self._engine.member.membership.downgrade.enabled else b"false"
         respond.send(200, [self._cluster, (b"content-type", b"text/plain")], body)
 
-    def _facts(self, request: HttpRequest, respond: HttpResponder) -> None:
-        def send() -> None:
-            is_trusted = authenticates_peers(self._config)
-            facts = self._own_facts.shown_to(is_trusted=is_trusted, is_root=True)
-            self._send(respond, _PROTOBUF, 200, facts.encode())
+    def _report(self, request: HttpRequest, respond: HttpResponder) -> None:
+        send = partial(self._send, respond, _PROTOBUF)
+        self._engine.peer_requests.report(request.body, send, self._get_facts)
 
-        self._own_facts.refresh(send)
+    def _get_facts(self, done: Callable[[MemberFacts], None]) -> None:
+        facts, is_trusted = self._own_facts, authenticates_peers(self._config)
+        facts.refresh(lambda: done(facts.shown_to(is_trusted=is_trusted, is_root=True)))
 
     def _exit(self, request: HttpRequest, respond: HttpResponder) -> None:
         self._own_facts.note_exit(request.body)

@@ -10,26 +10,24 @@
 
 import asyncio
 import hashlib
-import json
 import os
 from typing import BinaryIO, Final, NamedTuple
 
 from petcd.core.raft.types import Entry
 from petcd.server.peers.callbacks import CALLBACK_PATH, Nonces
-from petcd.server.peers.log_position import LOG_POSITION_PATH
 from petcd.server.peers.rafthttp.errors import MemberRemoved
 from petcd.server.peers.rafthttp.http_errors import send_error
 from petcd.server.peers.rafthttp.identity import CLUSTER_ID, Identity, names_other_cluster
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.client import HttpClient, Unreachable
 from petcd.transport.http1.response import ResponseHeaders
+from petcd.wire.member_report import REPORT_PATH, MemberReport, PositionReport
 
 STATE_PATH: Final = "/members/state"
 COMMIT: Final = b"x-petcd-commit"
 ENTRY: Final = b"x-petcd-entry"
 TERM_BYTES: Final = 8
 REMOVED_STATUS: Final = 410
-REPAIRING: Final = "this member is repairing its corrupt database"
 # The download fails if no data arrives for this long.
 STALL_S: Final = 60.0
 # The donor writes the whole snapshot to its own disk between sending the response headers and
@@ -67,20 +65,22 @@ class StateDownloads:
         """`last` is (index, term) of the WAL's last entry, and `commit` the WAL's commit index."""
         self._client = client
         self._identity = identity
-        self._position = json.dumps({"term": last[1], "index": last[0]}).encode()
+        position = PositionReport(term=last[1], index=last[0], is_repairing=True)
+        self._report = MemberReport(position=position).encode()
         self._commit = commit
         self._nonces = Nonces(identity.cluster_id)
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
         """Serve a request to the peer port: a donor's callback, or `petcd recover`'s query."""
         route = request.method, request.target
-        if route == ("GET", LOG_POSITION_PATH):
-            respond.send(200, [(b"content-type", b"application/json")], self._position)
+        if route == ("POST", REPORT_PATH):
+            # Without a member ID, peers ignore the report.
+            respond.send(200, [(b"content-type", b"application/protobuf")], self._report)
         elif route == ("POST", CALLBACK_PATH):
             self._nonces.handle(request, respond)
         else:
             # Without the cluster ID, peers treat the response like a refused connection.
-            send_error(respond, 503, REPAIRING)
+            send_error(respond, 503, "this member is waiting to repair its corrupt database")
 
     async def download(self, donor_id: int, url: str, path: str) -> Copy:
         """Download a donor's database to `path`. Raises MemberRemoved, ExchangeFailed, OSError."""

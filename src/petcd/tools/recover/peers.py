@@ -17,16 +17,15 @@ from petcd.api.http import STATE_PATH
 from petcd.base.terminal_text import escaped
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.member.timeline import Timeline
-from petcd.server.peers.log_position import LOG_POSITION_PATH
-from petcd.server.peers.rafthttp.errors import TimelineMismatch
+from petcd.server.peers.peer_table import report_in
 from petcd.server.peers.rafthttp.identity import timeline_headers
 from petcd.server.peers.rafthttp.remote_requests import parse_members
-from petcd.server.peers.state_download import REPAIRING
 from petcd.tools.recover.survivor import LogPosition
 from petcd.transport.http1.client import HttpClient, address_of
 from petcd.transport.http1.connection import TlsFailed
 from petcd.transport.http1.response import ExchangeFailed
 from petcd.transport.tls.contexts import ClientTls
+from petcd.wire.member_report import REPORT_PATH, PositionReport, ReportRequest, Section
 
 TIMEOUT_S = 5.0
 
@@ -111,15 +110,16 @@ async def _query(
             problem = f"{url} accepts connections, but the request failed ({error})"
             continue
         cluster = parse_members(response) if response.status == 200 else None
-        text = response.body.decode("latin-1").strip()
-        if text == REPAIRING:
-            return Peer(member, State.REPAIRING, await _position(client, url))
-        if text == str(TimelineMismatch()):
-            if (await _fields(client, url, LOG_POSITION_PATH)).get("empty") is True:
+        report = await _position(client, url)
+        position = None if report is None else LogPosition(report.term, report.index)
+        if report is not None and report.is_repairing:
+            return Peer(member, State.REPAIRING, position)
+        if response.status == 412:  # The request names only the timeline.
+            if report is not None and report.is_empty:
                 return Peer(member, State.EMPTY)
             problem = f"{url} belongs to another timeline, which may be an earlier recovery"
         elif cluster is None:
-            if text == "[]" and (joining := await _joining(client, url, member, cluster_id)):
+            if position and (joining := await _joining(client, url, member, cluster_id, position)):
                 return joining
             problem = f"{url} did not return a member list (HTTP status {response.status})"
         elif cluster.cluster_id != cluster_id:
@@ -128,16 +128,16 @@ async def _query(
                 "an earlier recovery of this cluster"
             )
         else:
-            return Peer(member, State.RUNNING, await _position(client, url), cluster.members)
+            return Peer(member, State.RUNNING, position, cluster.members)
     return Peer(member, State.UNKNOWN if problem else State.UNREACHABLE, problem=problem)
 
 
 async def _joining(
-    client: HttpClient, url: str, member: MemberInfo, cluster_id: int
+    client: HttpClient, url: str, member: MemberInfo, cluster_id: int, position: LogPosition
 ) -> Peer | None:
     """Describe a process that has applied no member list yet. Return None if it cannot tell."""
-    state, position = await _fields(client, url, STATE_PATH), await _position(client, url)
-    if position is None or state.get("cluster_id") != format_id(cluster_id):
+    state = await _fields(client, url, STATE_PATH)
+    if state.get("cluster_id") != format_id(cluster_id):
         return None
     if state.get("member_id") == format_id(member.id):
         return Peer(member, State.RUNNING, position)  # A new voter can vote without a log.
@@ -165,8 +165,10 @@ async def _fields(client: HttpClient, url: str, path: str) -> dict[str, Any]:
     return {}
 
 
-async def _position(client: HttpClient, url: str) -> LogPosition | None:
-    fields = await _fields(client, url, LOG_POSITION_PATH)
-    with suppress(ValueError, KeyError, TypeError):
-        return LogPosition(int(fields["term"]), int(fields["index"]))
+async def _position(client: HttpClient, url: str) -> PositionReport | None:
+    body = ReportRequest(sections=Section.POSITION).encode()
+    with suppress(ExchangeFailed, OSError):
+        response = await client.fetch(url, "POST", REPORT_PATH, (), body, timeout_s=TIMEOUT_S)
+        if (report := report_in(response.status, response.body)) is not None:
+            return report.position
     return None

@@ -7,8 +7,8 @@ import pytest
 from petcd.core.cluster import format_id
 from petcd.core.raft.kinds import MessageType
 from petcd.server.autopilot import leader_choice
-from petcd.server.autopilot.leadership_messages import LEADERSHIP_PATH
 from petcd.wire.maintenance import AlarmType
+from petcd.wire.member_report import REPORT_PATH, ReportRequest, Section
 from tests.support.members.in_memory_cluster import Cluster
 from tests.support.members.operations import change
 
@@ -36,7 +36,8 @@ class Piloted(Cluster):
         ask = self.net.ask
 
         def count(sender, member_id, target, body, done):
-            self.polls += target == LEADERSHIP_PATH
+            if target == REPORT_PATH:
+                self.polls += ReportRequest.decode(body).sections == Section.LEADERSHIP
             ask(sender, member_id, target, body, done)
 
         self.net.ask = count
@@ -342,7 +343,7 @@ def test_a_malformed_poll_is_rejected_and_a_malformed_report_is_ignored():
     cluster = Piloted(2, 1, 1)
     responses = []
     cluster["a"].engine.peer_requests.handle(
-        LEADERSHIP_PATH, b"\xff", lambda *response: responses.append(response)
+        REPORT_PATH, b"\xff", lambda *response: responses.append(response)
     )
     assert responses == [(400, b"error unmarshalling request\n")]
     cluster.crash_leader()
