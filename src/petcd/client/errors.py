@@ -17,7 +17,6 @@ client's format: `rpc error: code = ... desc = ...`.
 
 lazy from typing import Self
 
-from petcd.base.reasons import TIMED_OUT
 from petcd.transport.grpc_status import NOT_APPLIED, status_text
 lazy from petcd.transport.http2.client_call import ClientCall
 
@@ -142,7 +141,7 @@ class DeadlineExceeded(ClientError, TimeoutError):
     def explain(self) -> str:
         """Return a timeout message that includes the last connection error, if there was one."""
         why = timeout_cause(self)
-        return f"{TIMED_OUT}: {why}" if why else TIMED_OUT
+        return f"timed out: {why}" if why else "timed out"
 
     def __str__(self) -> str:
         return CONTEXT_DEADLINE if self.local and not self.call else super().__str__()

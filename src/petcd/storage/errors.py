@@ -5,20 +5,15 @@ because the contents of the page cache are unknown after a failed sync. The othe
 ``StorageError`` mostly mean that data on disk is corrupt, missing, in use, or not petcd's.
 """
 
-from petcd.base.reasons import (
-    DISPLACED,
-    IS_CORRUPT,
-    REPLACE,
-    STORAGE_FAILED,
-    UNREADABLE_DATABASE,
-    WAL_MISSING,
-)
+from petcd.base.data_faults import Fault
 from petcd.storage.anchors import real_paths
 from petcd.version import PETCD_VERSION
 
 
 class StorageError(Exception):
     """Base class of the errors that this package raises."""
+
+    fault = Fault.OTHER
 
     def __init__(self, text: str) -> None:
         super().__init__(real_paths(text))
@@ -27,14 +22,18 @@ class StorageError(Exception):
 class StorageFailed(StorageError):
     """A write or sync of `path` failed with the OS error `why`. The process must exit."""
 
+    fault = Fault.DISK_FAILED
+
     def __init__(self, path: str, why: str) -> None:
-        super().__init__(f"{STORAGE_FAILED}: {path}: {why}; check the disk and its free space")
+        super().__init__(f"storage failed: {path}: {why}; check the disk and its free space")
         self.path = path
         self.why = why
 
 
 class DiskFull(StorageFailed):
     """A commit or a new database found no space. Nothing has changed, so a retry is safe."""
+
+    fault = Fault.DISK_FULL
 
 
 class WalError(StorageError):
@@ -44,8 +43,10 @@ class WalError(StorageError):
 class WalCorrupt(WalError):
     """Previously synced WAL data is corrupt in `file` at byte `offset`."""
 
+    fault = Fault.CORRUPT
+
     def __init__(self, file: str, offset: int, why: str) -> None:
-        super().__init__(f"WAL {IS_CORRUPT}: {file} at offset {offset}: {why}")
+        super().__init__(f"WAL is corrupt: {file} at offset {offset}: {why}")
         self.file = file
         self.offset = offset
         self.why = why
@@ -54,8 +55,10 @@ class WalCorrupt(WalError):
 class WalNotFound(WalError):
     """No WAL segment contains the requested index, or a segment is missing from the sequence."""
 
+    fault = Fault.MISSING
+
     def __init__(self, directory: str, why: str) -> None:
-        super().__init__(f"{WAL_MISSING}: {directory}: {why}")
+        super().__init__(f"WAL is missing or incomplete: {directory}: {why}")
         self.directory = directory
         self.why = why
 
@@ -64,11 +67,13 @@ class WalSnapshotNotFound(WalError):
     """The caller asked to read the WAL starting after the snapshot at (`index`, `term`), but the
     WAL contains no record of that snapshot."""
 
+    fault = Fault.NEEDS_NEW_ID
+
     def __init__(self, directory: str, index: int, term: int) -> None:
         super().__init__(
             f"the WAL in {directory} has no snapshot record for index {index}, term {term}, so it "
             "does not match the database; check that --wal-dir names this member's WAL, and "
-            f"if it does, {REPLACE}"
+            f"if it does, replace the member with `etcdctl member replace`"
         )
         self.directory = directory
         self.index = index
@@ -90,8 +95,10 @@ class WalExists(WalError):
 class BackendCorrupt(StorageError):
     """The database file at `path` is corrupt or unreadable."""
 
+    fault = Fault.CORRUPT
+
     def __init__(self, path: str, why: str) -> None:
-        super().__init__(f"{UNREADABLE_DATABASE}: {path}: {why}")
+        super().__init__(f"cannot read the database: {path}: {why}")
         self.path = path
         self.why = why
 
@@ -187,10 +194,12 @@ class DataDirUnusable(DataDirError):
 class DirectoryLost(DataDirError):
     """`path` no longer leads to the directory or file that is in use. `why` says what happened."""
 
+    fault = Fault.DISPLACED
+
     def __init__(self, path: str, why: str) -> None:
         super().__init__(
             path,
-            f"the data in use {DISPLACED}: {path} was {why}; start again once the "
+            f"the data in use is no longer at its path: {path} was {why}; start again once the "
             "member's data is at that path, or replace the member if its data was deleted",
         )
 

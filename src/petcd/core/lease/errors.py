@@ -4,7 +4,7 @@ Each exception carries only data, such as the lease ID. The API layer turns it i
 message that clients see.
 """
 
-from petcd.base.reasons import IS_CORRUPT
+from petcd.base.data_faults import Fault
 
 
 class LeaseError(Exception):
@@ -47,7 +47,9 @@ class NotPrimary(LeaseError):
 class LeaseRecordCorrupt(Exception):
     """A row of the lease bucket is corrupt. The member must not start with such data."""
 
+    fault = Fault.CORRUPT
+
     def __init__(self, key: bytes, reason: str) -> None:
-        super().__init__(f"lease record {key.hex()} {IS_CORRUPT}: {reason}")
+        super().__init__(f"lease record {key.hex()} is corrupt: {reason}")
         self.key = key
         self.reason = reason

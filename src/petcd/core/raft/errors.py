@@ -7,7 +7,7 @@ is intact, but must not follow this leader.
 
 from typing import NoReturn
 
-from petcd.base.reasons import ANOTHER_HISTORY
+from petcd.base.data_faults import Fault
 
 
 class RaftError(Exception):
@@ -43,14 +43,18 @@ class InvariantBroken(AssertionError):
 class AcknowledgedEntriesLost(InvariantBroken):
     """The leader has committed entries that this node has acknowledged, but no longer has."""
 
+    fault = Fault.OUTDATED
+
 
 class OtherHistory(Exception):
     """A leader has this member's cluster ID, but contradicts `what`, such as "log entry 7"."""
 
+    fault = Fault.OTHER_HISTORY
+
     def __init__(self, leader_id: int, what: str) -> None:
         self.leader_id = leader_id
         super().__init__(
-            f"the leader {leader_id:x} has {ANOTHER_HISTORY}, which contradicts this member's "
+            f"the leader {leader_id:x} has another history, which contradicts this member's "
             f"{what}: disks were rolled back, wiped or restored. This member may have the only "
             "copy of some writes. To continue with its data, stop all members and run `petcd "
             "recover` here. Otherwise, move the data directory away and start it with --join"

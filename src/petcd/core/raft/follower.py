@@ -1,6 +1,5 @@
 """The role that accepts a leader's log, and forwards requests to that leader."""
 
-from petcd.base.reasons import ENTRIES_LOST
 from petcd.core.raft import history
 from petcd.core.raft.configuration import Configuration
 from petcd.core.raft.errors import AcknowledgedEntriesLost
@@ -100,7 +99,7 @@ class Follower:
         if heartbeat.commit > log.last:
             raise AcknowledgedEntriesLost(
                 f"this member has acknowledged entry {heartbeat.commit}, but its log ends at "
-                f"{log.last}. {ENTRIES_LOST}"
+                f"{log.last}. Was the raft log corrupted, truncated, or lost?"
             )
         log.commit_to(heartbeat.commit)
         response = state.message(MessageType.HEARTBEAT_RESP, self.leader_id)

@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+from petcd.base.data_faults import Fault
 from petcd.base.durations import seconds_of
 from petcd.base.go_text.numbers import NumberFault, parse_bool, parse_int, parse_uint
 from petcd.base.go_text.redaction import redact_argument, redact_urls
@@ -34,8 +35,16 @@ class ConfigError(Exception):
     `is_permanent` marks a failed start that only other settings or other data can cure.
     """
 
-    def __init__(self, message: str, exit_code: int = 1, *, is_permanent: bool = False) -> None:
+    def __init__(
+        self,
+        message: str,
+        exit_code: int = 1,
+        *,
+        is_permanent: bool = False,
+        fault: Fault = Fault.OTHER,
+    ) -> None:
         super().__init__(redact_urls(message))
+        self.fault = fault
         self.exit_code = exit_code
         self.is_permanent = is_permanent
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.base.data_faults import Fault, fault_in
+from petcd.base.data_faults import Fault, fault_of
 from petcd.core.raft.errors import AcknowledgedEntriesLost, InvariantBroken
 from petcd.core.raft.kinds import MessageType as M
 from petcd.core.raft.types import ConfState, Message
@@ -104,7 +104,7 @@ def test_a_heartbeat_is_echoed_without_a_write_and_can_raise_the_commit_index(co
 def test_a_heartbeat_beyond_the_log_reveals_lost_entries():
     with pytest.raises(AcknowledgedEntriesLost, match="entry 5, but its log ends at 4") as raised:
         follower().step(M.HEARTBEAT, 2, commit=5)
-    assert fault_in(str(raised.value)) == Fault.OUTDATED
+    assert fault_of(raised.value) == Fault.OUTDATED
 
 
 @pytest.mark.parametrize(("index", "term"), [(9, 5), (3, 4)], ids=["longer", "conflicting"])
