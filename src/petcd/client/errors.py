@@ -17,6 +17,7 @@ client's format: `rpc error: code = ... desc = ...`.
 
 lazy from typing import Self
 
+from petcd.client.failures import Failure, failure_in
 from petcd.transport.grpc_status import NOT_APPLIED, status_text
 lazy from petcd.transport.http2.client_call import ClientCall
 
@@ -275,8 +276,7 @@ class BadValue(ClientError, ValueError):
 
 TRANSIENT = (Unavailable, DeadlineExceeded, OutcomeUnknown, Overloaded)
 """The classes of the errors after which a retry may succeed. `is_transient` is more exact."""
-# A failed connection is reported as text within the status message, as in Go's client.
-_MISCONFIGURED = ("x509: ", "tls: ", "the server speaks TLS", "the server does not speak HTTP/2")
+_LASTING = (Failure.TLS, Failure.NOT_GRPC, Failure.NO_SPACE)
 
 
 def timeout_cause(error: DeadlineExceeded) -> str:
@@ -291,9 +291,7 @@ def is_transient(error: ClientError) -> bool:
     A timeout is not transient if TLS or the protocol was the reason that no connection was made,
     and an unknown outcome is not transient if the storage quota was exceeded.
     """
-    return isinstance(error, TRANSIENT) and not any(
-        cause in error.message for cause in (*_MISCONFIGURED, NO_SPACE)
-    )
+    return isinstance(error, TRANSIENT) and failure_in(error.message) not in _LASTING
 
 
 def error_of(code: int, message: str, unprocessed: bool = False) -> ClientError:

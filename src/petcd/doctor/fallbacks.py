@@ -12,6 +12,7 @@ from collections.abc import Callable
 from shlex import quote
 
 from petcd.base.reasons import REMOVED, REPLACE
+from petcd.client.failures import CertificateProblem, certificate_problems_in
 from petcd.doctor.findings import Found, names
 from petcd.doctor.recovery import Recovery
 from petcd.doctor.repairs import stop_confirmed_cluster, stop_leaking_process
@@ -107,7 +108,7 @@ def _install_again(situation: Situation, found: Found) -> Fallback:
 
 
 def _renew_all_certificates(situation: Situation, found: Found) -> Fallback:
-    if "expired" not in found.member.error:
+    if CertificateProblem.EXPIRED not in certificate_problems_in(found.member.error):
         return _finish_rollout(situation, found)
     condition = "If the clocks are right, and petcd init has issued the certificate"
     return Fallback(condition, change_description("--renew --all"))

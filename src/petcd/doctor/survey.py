@@ -7,6 +7,7 @@ from itertools import combinations, permutations
 from typing import NamedTuple, Protocol
 
 from petcd.base.data_faults import fault_in
+from petcd.client.failures import CertificateProblem, Failure, certificate_problems_in, failure_in
 from petcd.doctor.quorum import has_connected_majority
 from petcd.wire.cluster import Member
 from petcd.wire.doctor import CRASHED, DiskFacts, MemberFacts, PeerFacts, StateFacts, Volume
@@ -188,18 +189,18 @@ class Surveyed:
     @property
     def refuses_connections(self) -> bool:
         """Whether the member's host responds, but nothing listens at the member's client URL."""
-        return "refused" in self.error
+        return failure_in(self.error) is Failure.REFUSED
 
     @property
     def has_tls_error(self) -> bool:
         """Whether a process listens at the member's URL, but the TLS handshake fails."""
-        return self.facts is None and ("x509: " in self.error or "tls: " in self.error)
+        return self.facts is None and failure_in(self.error) is Failure.TLS
 
     @property
     def rejects_client(self) -> bool:
         """Whether the member has sent a TLS alert about the caller's certificate."""
-        alert = self.error.partition("remote error: tls: ")[2]
-        return self.facts is None and ("certificate" in alert or "unknown ca" in alert)
+        problems = certificate_problems_in(self.error)
+        return self.facts is None and CertificateProblem.CLIENT_REJECTED in problems
 
     def link(self, peer: Surveyed) -> PeerFacts:
         """Return what this member knows about `peer`. The ID is 0 if it knows nothing."""

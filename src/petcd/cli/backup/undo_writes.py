@@ -11,6 +11,7 @@ from enum import Enum
 from typing import Final
 
 from petcd.client.errors import LEASE_NOT_FOUND, ClientError
+from petcd.client.failures import Failure, failure_in
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Delete, Key, Put, Txn
 from petcd.tools.keys.cluster import Cluster
@@ -20,8 +21,7 @@ BATCH_BYTES: Final = 1 << 20
 """Size limit of one transaction. By default, servers accept requests of up to 1.5 MiB."""
 OPERATION_BYTES: Final = 50
 """An upper bound on the encoded size of a comparison and a put, without the key and value."""
-_OVER_LIMIT: Final = ("too many operations in txn", "request is too large", "larger than max")
-"""Parts of the messages with which servers reject a transaction because of its size."""
+_OVER_LIMIT: Final = (Failure.TOO_MANY_OPERATIONS, Failure.TOO_LARGE)
 
 
 class Skipped(Enum):
@@ -74,13 +74,14 @@ class UndoWriter:
         try:
             succeeded = self._cluster.transact_with_retries(_transaction(batch)).succeeded
         except ClientError as error:
-            is_over_limit = any(text in error.message for text in _OVER_LIMIT)
+            failure = failure_in(error.message)
+            is_over_limit = failure in _OVER_LIMIT
             if not is_over_limit and error.message != LEASE_NOT_FOUND:
                 raise
             if len(batch) == 1:
                 self._skip(batch[0], Skipped.TOO_LARGE if is_over_limit else Skipped.EXPIRED)
                 return
-            if _OVER_LIMIT[0] in error.message:
+            if failure is Failure.TOO_MANY_OPERATIONS:
                 self._ops_max = min(self._ops_max, len(batch) // 2)
             self._write_halves(batch)
             return

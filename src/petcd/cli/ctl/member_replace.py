@@ -24,6 +24,7 @@ from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, Flag
 from petcd.client import methods
 from petcd.client.errors import ClientError
+from petcd.client.failures import Failure, failure_in
 from petcd.tools.replaced_data import plan_moves
 from petcd.wire.cluster import (
     Member,
@@ -146,8 +147,8 @@ def _change[Response: Message](
         try:
             return session.call(path, request, response)
         except ClientError as error:
-            # Only etcd's error string distinguishes this rejection from others with its code.
-            if "unhealthy cluster" not in str(error) or time.monotonic() > until_s:
+            is_unhealthy = failure_in(error.message) is Failure.UNHEALTHY_CLUSTER
+            if not is_unhealthy or time.monotonic() > until_s:
                 raise
         time.sleep(PAUSE_S)
 

@@ -15,6 +15,7 @@ from petcd.client.blocking.client import Client
 from petcd.client.blocking.leases import Lease
 from petcd.client.endpoint import parse_endpoint
 from petcd.client.errors import ClientError, FailedPrecondition, InvalidArgument, ResourceExhausted
+from petcd.client.failures import Failure, failure_in
 from petcd.client.reports import Member
 from petcd.client.requests.leases import grant
 from petcd.client.settings import Tls
@@ -355,4 +356,4 @@ def _broken_links_in(survey: Survey) -> set[tuple[str, str]]:
 
 
 def _is_full(error: Exception) -> bool:
-    return isinstance(error, ResourceExhausted) and "space exceeded" in str(error)
+    return isinstance(error, ResourceExhausted) and failure_in(error.message) is Failure.NO_SPACE

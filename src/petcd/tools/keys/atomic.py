@@ -13,14 +13,13 @@ from itertools import batched
 from typing import Final
 
 from petcd.client.errors import InvalidArgument, OutOfRange, ResourceExhausted
+from petcd.client.failures import Failure, failure_in
 from petcd.client.transactions import Comparison, Delete, Get, Put, Txn
 from petcd.tools.keys.cluster import Cluster
 
 LEVELS_MAX: Final = 4
 """With the default limit, four levels hold a million operations."""
 _FUTURE_REVISION: Final = 1 << 62
-_SIZE_ERRORS: Final = ("request is too large", "message larger than max")
-"""The status codes of these errors have other meanings too, so only the texts identify them."""
 
 
 class TooLarge(Exception):
@@ -39,7 +38,7 @@ def commit(
     except OutOfRange:
         return None
     except (InvalidArgument, ResourceExhausted) as error:
-        if any(text in error.message for text in _SIZE_ERRORS):
+        if failure_in(error.message) is Failure.TOO_LARGE:
             raise TooLarge("the request exceeds the server's --max-request-bytes") from None
         raise
     return result.revision if result.succeeded else None

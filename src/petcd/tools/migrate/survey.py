@@ -4,6 +4,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from petcd.client.errors import ClientError, Unavailable
+from petcd.client.failures import Failure, failure_in
 from petcd.core.cluster.versions import major_minor
 from petcd.doctor.client_source import ClientSource, Contact
 from petcd.doctor.examination import compare_hashes, observe
@@ -11,8 +12,6 @@ from petcd.doctor.pages import Metrics, arguments_of
 from petcd.doctor.survey import NotCheckable
 from petcd.wire.cluster import Member
 from petcd.wire.maintenance import StatusResponse
-
-_LOGIN_ERRORS = ("user name is empty", "permission denied")
 
 
 @dataclass(slots=True)
@@ -63,7 +62,7 @@ class Survey:
 
 def needs_login(error: ClientError) -> bool:
     """Return whether a request failed because it was not sent as a user with the root role."""
-    return any(text in str(error) for text in _LOGIN_ERRORS)
+    return failure_in(error.message) in (Failure.NO_USER, Failure.PERMISSION_DENIED)
 
 
 async def survey_cluster(source: ClientSource) -> Survey:

@@ -25,7 +25,8 @@ from petcd.client.aio.recipes.delays import HORIZON_MS, Delays
 from petcd.client.aio.recipes.outcomes import Delivery
 from petcd.client.aio.recipes.search import Candidate, NotFree, Search
 from petcd.client.aio.recipes.waiting import GRACE_S, Wait, WaitOver
-from petcd.client.aio.recipes.writer import TOO_MANY_OPERATIONS, Send, Writer, Written
+from petcd.client.aio.recipes.writer import Send, Writer, Written
+from petcd.client.failures import Failure, failure_in
 from petcd.client.liveness import LongPoll
 from petcd.client.requests.take import Source, Taken, take
 from petcd.client.results import KeyValue, TransactionResult
@@ -96,7 +97,7 @@ class Claimer:
                     note_missing_service(self._context)
                 elif uses_rpc and isinstance(error, e.ResourceExhausted | e.PermissionDenied):
                     self._rejected_until = self._context.until(REJECTED_S)
-                elif TOO_MANY_OPERATIONS in str(error) and not had_low_limit:
+                elif failure_in(error.message) is Failure.TOO_MANY_OPERATIONS and not had_low_limit:
                     self._has_low_limit = True
                 else:
                     raise

@@ -31,6 +31,7 @@ from petcd.client.aio.calls import ATTEMPT_MIN_S
 from petcd.client.aio.leases import AsyncLease
 from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.backoff import Backoff
+from petcd.client.failures import Failure, failure_in
 from petcd.client.logger import LOGGER
 from petcd.client.requests import kv, leases, txn
 from petcd.client.requests.call import Call
@@ -47,8 +48,6 @@ Keys that must be deleted after a maximum age are attached to a shared lease. Wi
 get a new lease. A key can therefore outlive its maximum age by up to this fraction.
 """
 NO_SPACE = "database space exceeded"
-TOO_MANY_OPERATIONS = "too many operations"
-"""Part of the error for a transaction that exceeds `--max-txn-ops`."""
 CLAIM_BYTES = 128
 """Enough for the value of a claim, which includes the worker's host name."""
 POOL_WRITERS = 256
@@ -257,10 +256,13 @@ class Writer:
                 await self._context.pause(backoff, until)
                 continue
             except e.ClientError as error:
-                if TOO_MANY_OPERATIONS in str(error) and not self.has_low_limit:
+                failure = failure_in(error.message)
+                if failure is Failure.TOO_MANY_OPERATIONS and not self.has_low_limit:
                     self.has_low_limit = True
                     continue  # Some writes have a smaller form, which checks the same marker.
-                if NO_SPACE in str(error) and (written := await self._read_outcome(lease, until)):
+                if failure is Failure.NO_SPACE and (
+                    written := await self._read_outcome(lease, until)
+                ):
                     return written
                 if unknown_outcome is None:
                     raise
