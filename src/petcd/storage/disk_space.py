@@ -7,7 +7,7 @@ The space goes to these uses, in order:
     the WAL                           `wal_bytes`
     the database                      `pages_bytes_max`, for early compaction
     one copy of the database          `DiskSpace`: defragmentation, catch-up, download, verification
-    the backup                        what `member_claim` leaves; see `backup.space`
+    the backup                        `backup.space.limit_bytes`
 
 `planned_bytes` gives the disk that holds all of these at a full quota. The plan consists only of
 estimates, which never reject a write. `reserve` has the space that a member really owns.
@@ -54,40 +54,6 @@ class Disk(NamedTuple):
 
     total_bytes: int = NO_LIMIT
     free_bytes: int = NO_LIMIT
-
-
-class Claim(NamedTuple):
-    """The free space that a backup must leave for others.
-
-    Attributes:
-        margin_bytes: The backup never uses this space.
-        needed_bytes: The backup uses this space only for a snapshot that replaces older files.
-        wanted_bytes: The backup uses this space only for the latest snapshot and its changes.
-        download_bytes: Each snapshot needs this much more space while it is being written.
-        copied_bytes: The member's temporary copies, which will return their space.
-    """
-
-    margin_bytes: int = 0
-    needed_bytes: int = 0
-    wanted_bytes: int = 0
-    download_bytes: int = 0
-    copied_bytes: int = 0
-
-
-class MemberUsage(NamedTuple):
-    """What a member has on one file system.
-
-    Attributes:
-        packed_bytes: The size of a copy of the database.
-        copied_bytes: The size of the copies that are being written or sent.
-        wal_growth_bytes: By how much the WAL will still grow.
-    """
-
-    quota_bytes: int = 0
-    file_bytes: int = 0
-    packed_bytes: int = 0
-    copied_bytes: int = 0
-    wal_growth_bytes: int = 0
 
 
 def measure(directory: str) -> Disk:
@@ -154,27 +120,6 @@ def planned_bytes(
         used_bytes = int(copies * _FILE_RATIO * quota_bytes) + wal_bytes(wal_segments)
         size_bytes = max(size_bytes, used_bytes + margin_bytes(used_bytes))
     return size_bytes + (BACKUP in uses) * _BACKUP_RATIO * quota_bytes
-
-
-def member_claim(disk: Disk, usage: MemberUsage, backup_bytes: int, *, has_holes: bool) -> Claim:
-    """Return what a backup of `backup_bytes` must leave free on a member's disk.
-
-    The member needs space for a copy of its database. The member also wants space for a copy at a
-    full quota, into which the database can grow or catch up before the backup has made more room.
-    That wish is limited to half of the space that other programs leave. Otherwise, a small disk
-    would hold no backup, even of a database that stays far below its quota.
-    """
-    margin, copies = margin_bytes(disk.total_bytes), catch_up_copies(has_holes=has_holes)
-    own_bytes = disk.free_bytes + backup_bytes + usage.file_bytes + usage.copied_bytes - margin
-    needed_bytes = copies * usage.packed_bytes
-    full_bytes = max(needed_bytes, int(copies * PACKED_RATIO_MAX * usage.quota_bytes))
-    wanted_bytes = max(needed_bytes, min(full_bytes + usage.wal_growth_bytes, own_bytes // 2))
-    return Claim(
-        margin_bytes=margin,
-        needed_bytes=margin + max(0, needed_bytes - usage.copied_bytes),
-        wanted_bytes=margin + max(0, wanted_bytes - usage.copied_bytes),
-        copied_bytes=usage.copied_bytes,
-    )
 
 
 class DiskSpace:

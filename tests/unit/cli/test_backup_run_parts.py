@@ -118,7 +118,14 @@ def test_a_revision_that_a_compaction_has_emptied_is_not_skipped_silently(tmp_pa
 
 
 @pytest.mark.parametrize(
-    "flag", ["--snapshot-interval=0", "--retention=-1h", "--retention-count=0", "--hook='a"]
+    "flag",
+    [
+        "--snapshot-interval=0",
+        "--retention=-1h",
+        "--retention-count=0",
+        "--max-bytes=1G",
+        "--hook='a",
+    ],
 )
 def test_an_invalid_flag_is_named(flag: str, tmp_path) -> None:
     ran = run(program, "backup", "run", flag, tmp_path / "backup")

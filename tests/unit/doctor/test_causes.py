@@ -12,7 +12,6 @@ from petcd.doctor.findings import Options
 from petcd.doctor.report import own_findings, report_of
 from petcd.doctor.survey import Probe, Survey
 from petcd.doctor.texts import FINDINGS
-from petcd.server.health.disks import Trend
 from petcd.server.observability.conditions import CONDITIONS
 from petcd.wire import doctor as d
 from tests.support.tools.doctor_surveys import (
@@ -167,14 +166,6 @@ def test_a_condition_precedes_its_effects_and_an_unknown_code_is_shown() -> None
     assert later.problem == "Member m2 reports: {x} failed."
 
 
-def test_only_steady_growth_gives_a_time_until_full() -> None:
-    steady, once = Trend(), Trend()
-    for minute in range(90):
-        left_s = steady.full_in_s(minute * 60, 6_000_000 - minute * 60_000)
-        assert left_s == (6000 - minute * 60 if minute >= 20 else 0)
-        assert not once.full_in_s(minute * 60, 6_000_000 if minute < 30 else 1_000)
-
-
 def test_the_causes_are_findings_and_have_no_cycle() -> None:
     assert set(TopologicalSorter(CAUSES).static_order()) <= {
         *FINDINGS,
@@ -325,10 +316,3 @@ def test_a_members_record_replaces_only_its_peers_count_of_crashes(how: str) -> 
     assert incidents(witness, up(2), victim)
     victim.disks.records_starts = True
     assert bool(incidents(witness, up(2), victim)) == (how == d.SHUT_DOWN)
-
-
-def test_the_time_until_full_ends_with_the_growth() -> None:
-    trend = Trend()
-    for minute in range(70):
-        left_s = trend.full_in_s(minute * 60, 6_000_000 - min(minute, 60) * 60_000 - minute * 100)
-        assert bool(left_s) == (20 <= minute < 65)

@@ -78,27 +78,6 @@ def test_a_catch_up_fits_beside_the_most_pages_that_a_disk_accepts(disk_mib, has
     assert disk_space.disk_bytes_for(pages, has_holes=has_holes) == pytest.approx(total, abs=9)
 
 
-def test_a_running_copy_is_not_claimed_twice() -> None:
-    usage = disk_space.MemberUsage(2000 * MIB, 3000 * MIB, packed_bytes=2000 * MIB)
-    rooms = set()
-    for copied in (0, 900 * MIB, 2000 * MIB):
-        disk, now = (
-            disk_space.Disk(20_000 * MIB, 6000 * MIB - copied),
-            usage._replace(copied_bytes=copied),
-        )
-        claim = disk_space.member_claim(disk, now, 9000 * MIB, has_holes=True)
-        rooms.add((disk.free_bytes - claim.needed_bytes, disk.free_bytes - claim.wanted_bytes))
-    assert rooms == {(3744 * MIB, 1344 * MIB)}
-
-
-def test_a_small_database_leaves_the_backup_half_of_a_small_disk() -> None:
-    usage = disk_space.MemberUsage(2000 * MIB, MIB, MIB, wal_growth_bytes=400 * MIB)
-    claim = disk_space.member_claim(
-        disk_space.Disk(1000 * MIB, 899 * MIB), usage, 0, has_holes=True
-    )
-    assert claim == disk_space.Claim(100 * MIB, 101 * MIB, 500 * MIB)
-
-
 @pytest.mark.parametrize(("free", "size"), [(900, 1000), (850, 950), (200, 950)])
 def test_the_size_excludes_reserved_blocks_but_not_other_volumes(monkeypatch, free, size) -> None:
     monkeypatch.setattr(disk_space.shutil, "disk_usage", lambda path: (1000, 100, free))

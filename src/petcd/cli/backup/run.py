@@ -30,7 +30,12 @@ from petcd.cli.framework.flags import DURATION, STRING, Flag, FlagSet
 from petcd.client.errors import ClientError, PermissionDenied
 from petcd.storage.backup.hook import Hook, parse_command
 from petcd.storage.backup.housekeeping import Housekeeper
-from petcd.storage.backup.space import AUTO_RETENTION_COUNT, AUTO_RETENTION_S, Guarantee
+from petcd.storage.backup.space import (
+    AUTO_RETENTION_COUNT,
+    AUTO_RETENTION_S,
+    LIMIT_BYTES_MIN,
+    Guarantee,
+)
 from petcd.storage.backup.unencrypted import is_unencrypted_backup
 from petcd.tools.backup_agent.loop import BackupLoop, Log, Settings
 from petcd.tools.backup_agent.source import Source
@@ -48,6 +53,7 @@ def run(session: Session) -> None:
     write_line = session.log()
 
     retention_s, count = _retention(flags)
+    limit_bytes = _number_or_auto(flags, "max-bytes", LIMIT_BYTES_MIN)
 
     def log(level: str, message: str, **fields: str | int) -> None:
         write_line(level, CALLER, message, fields)
@@ -66,6 +72,7 @@ def run(session: Session) -> None:
             finished=finished,
             report=lambda message: log("error", message),
             guarantee=Guarantee(retention_s is not None, count or 1),
+            limit_bytes=limit_bytes or 0,
             warn=partial(log, "warn"),
         )
         housekeeper.start()
@@ -99,11 +106,17 @@ def _check_no_key_was_meant(session: Session, directory: str) -> None:
 
 def _retention(flags: FlagSet) -> tuple[float | None, int | None]:
     """Return the retention's period and count, each None for `auto`. Raises UsageError."""
-    period, count = flags.string("retention"), flags.string("retention-count")
-    if count != "auto" and not re.fullmatch("0*[1-9][0-9]{0,17}", count):
-        raise UsageError("--retention-count must be greater than 0, or auto")
-    retention_s = None if period == "auto" else period_s(flags, "retention")
-    return retention_s, None if count == "auto" else int(count)
+    retention_s = None if flags.string("retention") == "auto" else period_s(flags, "retention")
+    return retention_s, _number_or_auto(flags, "retention-count", 1)
+
+
+def _number_or_auto(flags: FlagSet, name: str, least: int) -> int | None:
+    """Return the value of a flag, or None for `auto`. Raises UsageError."""
+    if (text := flags.string(name)) == "auto":
+        return None
+    if not re.fullmatch("0*[0-9]{1,18}", text) or int(text) < least:
+        raise UsageError(f"--{name} must be a number of at least {least}, or auto")
+    return int(text)
 
 
 def _check_flags(flags: FlagSet) -> tuple[str, ...]:
@@ -187,8 +200,8 @@ etcd's v2 data is never backed up. If the cluster compacts changes before this c
 them, the command logs the gap and takes a snapshot. A petcd member with --backup-dir has none of
 these limits.
 
-The retention `auto` keeps 72 hours and 2 snapshots, but removes the oldest files on a full disk.
-With any other --retention, a full disk pauses the backup.""",
+The retention `auto` keeps 72 hours and 2 snapshots, but removes the oldest files at --max-bytes.
+With any other --retention, that limit pauses the backup.""",
     (
         ("% backup run --endpoints 10.0.0.1:2379,10.0.0.2:2379 /backup", "back up a cluster"),
         ("% backup run --key-file backup.key --retention 7d /backup", "encrypt; keep a week"),
@@ -208,6 +221,13 @@ With any other --retention, a full disk pauses the backup.""",
             STRING,
             "auto",
             "keep at least this many snapshots, however old",
+            guard=None,
+        ),
+        Flag(
+            "max-bytes",
+            STRING,
+            "auto",
+            "size limit; auto is 80% of the disk space that other programs leave",
             guard=None,
         ),
         Flag("hook", STRING, "", "command to run with the path of each finished file", guard=None),

@@ -12,7 +12,6 @@
     stream        writes batches to segments
     continuity    checks that the member's history continues the history in the directory
     base          writes snapshots, and fills gaps from the store's history
-    member_claim  measures what the member needs of a disk that it shares with the backup
     service       owns the threads, reports failures and provides the metrics
     verifier      runs the periodic verification
 

@@ -15,7 +15,6 @@ from petcd.core.cluster import format_id
 from petcd.doctor import gauges
 from petcd.server.backup.batches import Base, Batch
 from petcd.server.backup.capture import Capture
-from petcd.server.backup.member_claim import MemberClaim
 from petcd.server.backup.stream import Destination, Item, Stream
 from petcd.server.backup.verifier import Verifier
 from petcd.server.config.flag_texts import ConfigError
@@ -30,8 +29,11 @@ from petcd.storage.backup.encryption import Keys, load_keys
 from petcd.storage.backup.errors import BackupError, KeyRejected
 from petcd.storage.backup.hook import Hook
 from petcd.storage.backup.housekeeping import Housekeeper
+from petcd.storage.backup.member_disk import MemberDisk
 from petcd.storage.backup.remote_copy import RemoteCopy
 from petcd.storage.backup.shortage import FILLING
+from petcd.storage.disk_space import FULL_ERRORS
+from petcd.storage.volumes import member_paths
 from petcd.wire.doctor import BackupFacts
 
 RETRY_S_MIN = 0.5
@@ -102,7 +104,7 @@ class BackupService:
         self._added_index, self._added_s = 0, 0.0
         self._retry_s, self._retry_at_s = RETRY_S_MIN, 0.0
         self._restorable_s = self._started_s = time.monotonic()
-        self._is_interrupted = self._is_key_rejected = self._is_filling = False
+        self._is_interrupted = self._is_key_rejected = self._is_filling = self._is_paused = False
         thread_log = _LoopLog(self._loop, log)
         self._hook = self._remote = self._verifier = None
         if backup.hook:
@@ -111,7 +113,7 @@ class BackupService:
         if backup.remote:
             self._remote = RemoteCopy(backup.directory, backup.remote, self._remote_failed)
         directory = BackupDirectory(backup.directory)
-        quota_bytes = engine.member.applier.quota.configured_bytes
+        snap, wal = member_paths(config.data_dir, config.wal_dir)
         self._housekeeper = Housekeeper(
             retention_s=backup.retention_s,
             retention_count=backup.retention_count,
@@ -119,6 +121,7 @@ class BackupService:
             report=partial(self._failed, _CLEANUP_FAILED),
             check=directory.check,
             guarantee=backup.guarantee,
+            limit_bytes=backup.limit_bytes,
             warn=thread_log.warn,
         )
         self._housekeeper.start()
@@ -137,8 +140,11 @@ class BackupService:
             failed=self._failed,
             diverged=set(),
             data_bytes=lambda: self._runtime.in_use_bytes,
-            claim=MemberClaim(
-                directory.path, config, engine.opened.backend, quota_bytes, self._verifier
+            member_disk=MemberDisk(
+                backup=directory.path,
+                snap=snap,
+                wal=wal,
+                is_low=lambda: self._runtime.disk_quota <= self._runtime.in_use_bytes,
             ),
         )
         self._capture = Capture(engine, environment, self)
@@ -213,6 +219,8 @@ class BackupService:
         """Count and log a failure. Runs on any thread."""
         if isinstance(error, Exception):
             self._housekeeper.note_failure(error)
+        if isinstance(error, OSError) and error.errno in FULL_ERRORS:
+            self._is_paused = True
         if isinstance(error, KeyRejected):
             self._is_key_rejected, message = True, WRONG_KEY
         self._loop.call_soon_threadsafe(self._count_failure, message, str(error) or repr(error))
@@ -269,10 +277,12 @@ class BackupService:
         if (stream := self._stream) is not None:
             if stream.restorable_s:
                 self._is_key_rejected = False
+                self._is_paused = self._is_paused and stream.has_failed
             fallback_s = self._started_s if stream.is_broken else self._restorable_s
             self._restorable_s = stream.restorable_s or fallback_s
             self._needed_revision = stream.needed_revision or self._needed_revision
-        self._runtime.hold_history(b"", self._needed_revision)
+        if not self._is_paused:  # A backup that waits for space must not fill the quota.
+            self._runtime.hold_history(b"", self._needed_revision)
 
     def _restorable_timeline(self) -> str:
         stream = self._stream

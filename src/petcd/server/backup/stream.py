@@ -31,6 +31,7 @@ from petcd.storage.backup.directory import BackupDirectory
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import BackupError
 from petcd.storage.backup.housekeeping import Housekeeper
+from petcd.storage.backup.member_disk import MemberDisk
 from petcd.storage.backup.names import BackupFile
 from petcd.storage.backup.reading import read_start
 from petcd.storage.backup.records import ORIGIN_KEY, Hash, Mark
@@ -39,7 +40,6 @@ from petcd.storage.backup.rotation import SegmentRotation
 from petcd.storage.backup.space import NoRoom
 from petcd.storage.backup.timeline_names import member_stem, newest_name, next_name
 from petcd.storage.backup.writing import TimelineWriter
-from petcd.storage.disk_space import Claim, Disk
 from petcd.storage.lmdb.database_file import rest
 
 # The most memory for batches that wait for the directory. A stream that exceeds this limit ends.
@@ -68,7 +68,6 @@ class Destination:
         failed: Called with a description of what failed, and the error.
         diverged: The timelines that this member's history does not continue.
         data_bytes: Returns the size of the member's data.
-        claim: Returns the space that the backup must leave to the member.
     """
 
     directory: BackupDirectory
@@ -82,7 +81,7 @@ class Destination:
     failed: Callable[[str, Exception], None]
     diverged: set[str]
     data_bytes: Callable[[], int] = lambda: 0
-    claim: Callable[[Disk, int], Claim] = lambda disk, backup_bytes: Claim()
+    member_disk: MemberDisk | None = None
 
 
 class Stream:
@@ -224,7 +223,7 @@ class Stream:
         self._writer = TimelineWriter(
             to.directory.path, timeline=self.timeline, writer=to.writer, keys=to.keys, run=run
         )
-        self._space = to.housekeeper.use(self._writer, to.data_bytes, to.claim)
+        self._space = to.housekeeper.use(self._writer, to.data_bytes, to.member_disk)
         self._note_snapshot(branch)
         self._segments = SegmentRotation(self._writer, mark, to.finished)
         self._replay_bytes_max = max(REPLAY_BYTES, 2 * base.size_bytes)
@@ -323,7 +322,7 @@ class Stream:
     def _snapshot(self, base: Base, mark: Mark) -> None:
         def check(size_bytes: int) -> None:
             self._to.directory.check()
-            self._space.check_reserve()
+            self._space.check_margin()
 
         self._space.expect_snapshot()
         path = write_snapshot(self._writer, base, mark, check)

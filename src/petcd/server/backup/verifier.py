@@ -54,7 +54,6 @@ class Verifier:
     called after each failed attempt.
     `verified_s` is the Unix time of the last success, or 0. `is_failing` tells the last result,
     which an inconclusive verification does not change.
-    `scratch` is the temporary directory of the latest verification, or "".
     """
 
     def __init__(
@@ -66,7 +65,6 @@ class Verifier:
     ) -> None:
         self.verified_s = 0.0
         self.is_failing = False
-        self.scratch = ""
         self._config = config
         self._timeline = timeline
         self._failed = failed
@@ -100,7 +98,7 @@ class Verifier:
             # The member removes the scratch directory, because a killed command cannot.
             parent = self._config.verify_directory or None
             with TemporaryDirectory(prefix="petcd-verify-", dir=parent) as scratch:
-                self.scratch, command = scratch, self._command(scratch)
+                command = self._command(scratch)
                 return run_command(command, timeout_s=TIMEOUT_S, cancelled=self._closed)
         except OSError as error:
             return f"{_NO_SCRATCH}: {error}"

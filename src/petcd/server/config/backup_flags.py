@@ -12,7 +12,12 @@ from petcd.server.config.flag import Flag, Kind, petcd_only
 from petcd.server.config.flag_values import AUTO
 from petcd.storage.backup.hook import parse_command
 from petcd.storage.backup.remote_copy import check_destination
-from petcd.storage.backup.space import AUTO_RETENTION_COUNT, AUTO_RETENTION_S, Guarantee
+from petcd.storage.backup.space import (
+    AUTO_RETENTION_COUNT,
+    AUTO_RETENTION_S,
+    LIMIT_BYTES_MIN,
+    Guarantee,
+)
 
 _INTERVAL_S_MIN = 1.0
 
@@ -36,8 +41,8 @@ BACKUP = petcd_only(
         Kind.PERIOD,
         AUTO,
         "How far back the backup stays restorable, such as 7d. Older backup files are deleted. "
-        "'auto' keeps 72 hours, or less on a full disk. With a period, a full disk pauses the "
-        "backup.",
+        "'auto' keeps 72 hours, or less at --backup-max-bytes. With a period, that limit pauses "
+        "the backup.",
         guard=None,
     ),
     Flag(
@@ -45,7 +50,15 @@ BACKUP = petcd_only(
         Kind.UINT,
         AUTO,
         "Minimum number of backup snapshots to retain with all later changes, regardless of age. "
-        "'auto' keeps 2, or 1 on a full disk.",
+        "'auto' keeps 2, or 1 at --backup-max-bytes.",
+        guard=None,
+    ),
+    Flag(
+        "backup-max-bytes",
+        Kind.UINT,
+        AUTO,
+        "Size limit of the backup. 'auto' is 80% of the disk space that other programs leave, or "
+        "40% on the data disk.",
         guard=None,
     ),
     Flag(
@@ -97,13 +110,17 @@ BACKUP = petcd_only(
 
 
 class BackupConfig(Frozen):
-    """The continuous backup settings. `hook` is a command with its arguments, or empty."""
+    """The continuous backup settings.
+
+    `hook` is a command with its arguments, or empty. A `limit_bytes` of 0 stands for `auto`.
+    """
 
     directory: str
     snapshot_interval_s: float
     retention_s: float
     retention_count: int
     guarantee: Guarantee
+    limit_bytes: int
     remote: str
     hook: tuple[str, ...]
     hook_timeout_s: float
@@ -131,6 +148,8 @@ def backup_config(value: Callable[[str], Any], given: set[str]) -> BackupConfig 
     period_s, count = value("backup-retention"), value("backup-retention-count")
     if count != AUTO and count < 1:
         raise ValueError("--backup-retention-count must be at least 1")
+    if (limit_bytes := value("backup-max-bytes")) != AUTO and limit_bytes < LIMIT_BYTES_MIN:
+        raise ValueError(f"--backup-max-bytes must be at least {LIMIT_BYTES_MIN}, or auto")
     try:
         hook = parse_command(value("backup-hook"))
     except ValueError as error:
@@ -143,6 +162,7 @@ def backup_config(value: Callable[[str], Any], given: set[str]) -> BackupConfig 
         retention_s=AUTO_RETENTION_S if period_s == AUTO else period_s,
         retention_count=AUTO_RETENTION_COUNT if count == AUTO else count,
         guarantee=Guarantee(period_s != AUTO, 1 if count == AUTO else count),
+        limit_bytes=0 if limit_bytes == AUTO else limit_bytes,
         remote=remote,
         hook=hook,
         hook_timeout_s=value("backup-hook-timeout"),

@@ -8,13 +8,12 @@ import os
 import shutil
 import threading
 import time
-from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from glob import glob
 
 from petcd.base.data_faults import REPAIRS_FILE, Fault
-from petcd.base.recent_growth import RecentGrowth
+from petcd.base.forecast import Forecast
 from petcd.server.config.disk_sizes import ADVICE, TOO_SMALL, DiskSizes
 from petcd.server.config.settings import ServerConfig
 from petcd.server.health.unclean_starts import unclean_start_ages_s
@@ -27,10 +26,8 @@ from petcd.wire.doctor import DiskFacts, SelfRepair, Volume
 PAUSE_S_MIN = 2.0
 PAUSE_S_MAX = 120.0
 CPU_SHARE = 0.01
-# The rate at which a volume fills comes from one sample per minute, over 20 to 60 minutes.
-TREND_STEP_S = 60.0
-TREND_SAMPLES_MIN = 21
-TREND_SAMPLES_MAX = 61
+# A volume has a forecast once it has filled for this long.
+TREND_S = 1200.0
 TREND_PAUSE_S_MAX = 300.0  # The WAL and the database grow in large steps.
 RECORDS_MAX = 20
 """The most repairs, and the most old copies, that a member reports."""
@@ -74,47 +71,26 @@ class Sampler[SampleT]:
         self._thread.join(0.2)
 
 
-class Trend:
-    """Estimates when a volume will be full."""
-
-    def __init__(self) -> None:
-        self._samples: deque[tuple[float, int]] = deque(maxlen=TREND_SAMPLES_MAX)
-        self._recent = RecentGrowth(TREND_PAUSE_S_MAX)
-
-    def full_in_s(self, now_s: float, free_bytes: int) -> int:
-        """Record a sample, and return the time left, or 0 unless the volume fills steadily.
-
-        The slower half of the period counts, so that one large file is not taken for a trend.
-        """
-        samples = self._samples
-        self._recent.observe(now_s, -free_bytes)
-        if not samples or now_s - samples[-1][0] >= TREND_STEP_S:
-            samples.append((now_s, free_bytes))
-        if len(samples) < TREND_SAMPLES_MIN:
-            return 0
-        (first_s, first), (middle_s, middle) = samples[0], samples[len(samples) // 2]
-        rate = min(
-            (first - middle) / (middle_s - first_s), (middle - free_bytes) / (now_s - middle_s)
-        )
-        if rate < 1 or self._recent.has_ended(now_s, rate):
-            return 0
-        return max(1, round(free_bytes / rate))
-
-
 class Volumes:
     """Measures the volumes of the directories in `paths`, whose keys name their use."""
 
     def __init__(self, **paths: str) -> None:
-        self._watched = [(use, path, Trend()) for use, path in paths.items() if path]
+        self._watched = [
+            (use, path, Forecast(pause_s=TREND_PAUSE_S_MAX, trend_s=TREND_S))
+            for use, path in paths.items()
+            if path
+        ]
 
     def measure(self) -> list[Volume]:
         """Return the volumes that exist and have a size. Blocks."""
         volumes = []
-        for use, path, trend in self._watched:
+        for use, path, forecast in self._watched:
             with suppress(OSError):
                 total, _, free = shutil.disk_usage(path)
                 if 0 < total < 1 << 63:  # Some FUSE file systems report no size, or the largest.
-                    left_s = trend.full_in_s(time.monotonic(), free)
+                    left_s = forecast.observe(
+                        time.monotonic(), total - free, free, scale_bytes=free
+                    )
                     volumes.append(
                         Volume(use=use, free_bytes=free, total_bytes=total, full_in_s=left_s)
                     )

@@ -12,7 +12,7 @@ therefore restores to the same state even if a later release applies entries dif
     verification
     directory, timeline_names, rotation,    what a member and `petcd backup run` need to write
     housekeeping, hook, remote_copy         a backup continuously
-    space, shortage, ages                   how a writer continues on a full disk
+    space, member_disk, shortage, ages      how a writer stays within its limit
 
 All functions in this package block, so a member calls them on a worker thread.
 """

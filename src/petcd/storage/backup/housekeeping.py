@@ -19,6 +19,7 @@ from petcd.storage.backup.clock import now_ms
 from petcd.storage.backup.errors import BackupError, CorruptFile
 from petcd.storage.backup.framing import check_frames
 from petcd.storage.backup.key_checks import has_current_key
+from petcd.storage.backup.member_disk import MemberDisk
 from petcd.storage.backup.names import BackupFile, is_expired
 from petcd.storage.backup.records import Position
 from petcd.storage.backup.retention import expire
@@ -26,7 +27,7 @@ from petcd.storage.backup.rotation import SEGMENT_BYTES
 from petcd.storage.backup.shortage import Shortage
 from petcd.storage.backup.space import BackupSpace, Guarantee, NoRoom
 from petcd.storage.backup.writing import TimelineWriter
-from petcd.storage.disk_space import FULL_ERRORS, Claim, Disk
+from petcd.storage.disk_space import FULL_ERRORS
 
 INTERVAL_S: Final = 60.0
 # A file is checked when it is new or modified, and again after this time.
@@ -123,7 +124,7 @@ class Housekeeper:
 
     `finished` gets the path of each merged segment, and `report` a message for each failure.
     `check` runs before each write, and may raise OSError. `warn` logs a lack of space. All four
-    run on a separate thread.
+    run on a separate thread. `limit_bytes` is the operator's limit, or 0 (see `space`).
     `corrupt` has the paths of the corrupt files that were found. `has_key_mismatch` tells whether
     another writer is adding files that this writer cannot decrypt.
     """
@@ -137,6 +138,7 @@ class Housekeeper:
         report: Callable[[str], None],
         check: Callable[[], None] = lambda: None,
         guarantee: Guarantee = _NO_GUARANTEE,
+        limit_bytes: int = 0,
         warn: Callable[..., None] = lambda message, **fields: None,
     ) -> None:
         self.corrupt: frozenset[str] = frozenset()
@@ -150,6 +152,7 @@ class Housekeeper:
         self._report = report
         self._check = check
         self._guarantee = guarantee
+        self._limit_bytes = limit_bytes
         self.shortage = Shortage(guarantee, self._age_ms, warn)
         self._space: BackupSpace | None = None
         self._writer: TimelineWriter | None = None
@@ -163,12 +166,17 @@ class Housekeeper:
     def use(
         self,
         writer: TimelineWriter,
-        data_bytes: Callable[[], int] = lambda: 0,
-        claim: Callable[[Disk, int], Claim] = lambda disk, backup_bytes: Claim(),
+        next_bytes: Callable[[], int] = lambda: 0,
+        member: MemberDisk | None = None,
     ) -> BackupSpace:
         """Maintain the branch of this writer from now on, and return the writer's space."""
         space = self._space = BackupSpace(
-            writer, self._guarantee, data_bytes=data_bytes, claim=claim, short=self.run_soon
+            writer,
+            self._guarantee,
+            set_bytes=self._limit_bytes,
+            next_bytes=next_bytes,
+            member=member,
+            short=self.run_soon,
         )
         self._writer = writer
         self.run_soon()
@@ -178,7 +186,7 @@ class Housekeeper:
         """Make room if `error` means that a write has found the disk full."""
         if isinstance(error, OSError) and error.errno in FULL_ERRORS:
             if not isinstance(error, NoRoom):
-                self.shortage.has_hit_limit = True
+                self.shortage.was_refused = True
             self.run_soon()
 
     def recheck_soon(self) -> None:
@@ -275,9 +283,9 @@ class Housekeeper:
     def _merge(self, writer: TimelineWriter) -> None:
         """Merge within a small part of the room, because the parts stay until the merge ends."""
         assert self._space is not None
-        budget = self._space.measure()
-        bytes_max = min(SEGMENT_BYTES, (budget.free_bytes - budget.floor_bytes) // 8)
-        merge_segments(writer, now_ms(), self._finished, self._before_part, bytes_max)
+        bytes_max = min(SEGMENT_BYTES, self._space.measure().room_bytes // 8)
+        if not self._space.is_member_low:
+            merge_segments(writer, now_ms(), self._finished, self._before_part, bytes_max)
 
     def _before_part(self) -> None:
         if self._is_closed:

@@ -1,13 +1,12 @@
-"""Keeps a backup within the space that the plan leaves it (`storage.disk_space`).
+"""Keeps the files of a timeline within one limit (`limit_bytes`).
 
 A chain is a snapshot with the changes up to the next snapshot. Only a newer snapshot makes a chain
-removable, so a backup whose only chain fills the disk could never continue. The rules are:
+removable, so a backup whose only chain reaches the limit could never continue. The rules are:
 
-1. While the next snapshots would not fit (`is_short`), the housekeeper removes old chains, unless
-   the writer could not continue even then (`can_continue`).
-2. A chain ends early, before it takes a large part of the space (`is_snapshot_due`).
-3. If the writes outrun these rules, the writer stops before it uses the space of the next snapshot
-   (`expect_changes`), and continues with a snapshot (`must_replace_chain`).
+1. A chain ends early, before it takes a large part of the limit (`is_snapshot_due`).
+2. If the next snapshot would not fit (`is_short`), `shortage` removes old chains.
+3. If the writes outrun these rules, the writer pauses before it uses the room of the next snapshot
+   (`fits_changes`), and continues with a snapshot (`must_replace_chain`).
 
 This module only estimates, from names and sizes. `retention` decides what is safe to remove.
 """
@@ -19,29 +18,31 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from petcd.base.go_text.units import format_size
+from petcd.storage.backup.member_disk import MemberDisk
 from petcd.storage.backup.names import BackupFile, is_expired, parse_name
 from petcd.storage.backup.writing import TimelineWriter
-from petcd.storage.disk_space import MARGIN_BYTES_MAX, Claim, Disk, file_sizes, measure
+from petcd.storage.disk_space import Disk, file_sizes, margin_bytes, measure
 
-# The files are listed again after this time, or once the free space has changed by this part.
+# The shares of a disk that a backup may take. Both give the backup at least four times the quota
+# on the disks of `disk_space.planned_bytes`, and the smaller share leaves the member its plan.
+OWN_DISK_SHARE: Final = 0.8
+MEMBER_DISK_SHARE: Final = 0.4
+# A smaller limit is a mistake, such as a number of gigabytes.
+LIMIT_BYTES_MIN: Final = 1 << 20
+# The files are listed again after this time, or once this part of the room may be used up.
 LISTING_S: Final = 60.0
 _LISTING_PART: Final = 32
 # The headers, markers and partly used blocks of a file, and the rows that count as no data.
 _OVERHEAD_BYTES: Final = 64 << 10
-# Old chains are removed this much too early, so that the writer continues during the removal.
-_SLACK_BYTES_MAX: Final = 2 * MARGIN_BYTES_MAX
-_SLACK_PART: Final = 6
-# On a disk that cannot hold a second snapshot, this part of the chain's size stays free. The backup
-# can then still continue after most keys have been deleted.
-_LAST_PART: Final = 10
+# Old chains are removed this part of the limit early, so that the writer continues meanwhile.
+_SLACK_PART: Final = 8
 
 
 class NoRoom(OSError):
-    """The plan has no space for a write, which was not attempted."""
+    """A write was not attempted, because of the limit or for the member's sake."""
 
-    def __init__(self, path: str, kept_bytes: int) -> None:
-        kept = f" (the backup must leave {format_size(kept_bytes)} free)" if kept_bytes else ""
-        super().__init__(errno.ENOSPC, os.strerror(errno.ENOSPC) + kept, path)
+    def __init__(self, path: str, why: str) -> None:
+        super().__init__(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)} ({why})", path)
 
 
 AUTO_RETENTION_S: Final = 72 * 3600.0
@@ -74,14 +75,9 @@ class Files(NamedTuple):
     first_writer: str = ""
 
     @property
-    def chain_bytes(self) -> int:
-        """The size of the latest chain."""
-        return self.snapshot_bytes + self.changes_bytes
-
-    @property
     def finished_bytes(self) -> int:
         """The size of all chains."""
-        return self.older_bytes + self.chain_bytes
+        return self.older_bytes + self.snapshot_bytes + self.changes_bytes
 
 
 def count_files(sizes: dict[str, int]) -> Files:
@@ -101,124 +97,102 @@ def count_files(sizes: dict[str, int]) -> Files:
     )
 
 
-class Budget(NamedTuple):
-    """The rules, for one state of the disk. `next_bytes` is the size of the next snapshot."""
+def limit_bytes(disk: Disk, *, backup_bytes: int, member_bytes: int | None, set_bytes: int) -> int:
+    """Return the limit of a backup, which never includes the disk's margin.
 
-    free_bytes: int
-    claim: Claim
+    The limit is `set_bytes`, or if that is 0, a share of the disk. Other programs' files do not
+    count as part of the disk, so that the rest is really there for the member. `member_bytes` is
+    None unless the member's database is on the disk. Its files and copies do count, so a
+    defragmentation costs no history unless the member then has more than half of the disk.
+    """
+    usable_bytes = disk.free_bytes + backup_bytes
+    share_bytes = OWN_DISK_SHARE * usable_bytes
+    if member_bytes is not None:
+        share_bytes = min(share_bytes, MEMBER_DISK_SHARE * (usable_bytes + member_bytes))
+    return max(0, min(set_bytes or int(share_bytes), usable_bytes - margin_bytes(disk.total_bytes)))
+
+
+class Usage(NamedTuple):
+    """A timeline's files and their limit, at one moment.
+
+    Attributes:
+        free_bytes: The free space beyond the disk's margin.
+        next_bytes: The space that the next snapshot needs.
+    """
+
     files: Files
+    limit_bytes: int
+    free_bytes: int
     next_bytes: int
     guarantee: Guarantee
 
     @property
-    def floor_bytes(self) -> int:
-        """The free space at which the backup stops. It cannot give guaranteed history back."""
-        return self.claim.wanted_bytes if self.guarantee.keeps_period else self.claim.needed_bytes
-
-    @property
-    def _open_bytes(self) -> int:
-        """The free space as it was before the unfinished files."""
-        return self.free_bytes + self.files.unfinished_bytes
-
-    @property
     def room_bytes(self) -> int:
-        """By how much the backup can grow without using space that others want."""
-        return self._open_bytes - self.claim.wanted_bytes
+        """By how much the backup may grow."""
+        return self.limit_bytes - self.files.finished_bytes
 
     @property
-    def _share_bytes(self) -> int:
-        return max(0, self.room_bytes + self.files.finished_bytes - self.claim.download_bytes)
-
-    @property
-    def capacity_bytes(self) -> int:
-        """The backup's files plus the free space. Only other users of the disk change this sum."""
-        return self._open_bytes + self.files.finished_bytes
+    def is_short(self) -> bool:
+        """Whether old chains should be removed."""
+        return self.room_bytes < self.next_bytes + self.limit_bytes // _SLACK_PART
 
     @property
     def _removable_bytes(self) -> int:
         """The size of the chains beyond the guaranteed number."""
-        files = self.files
-        removable = max(0, files.snapshots - self.guarantee.snapshots)
-        return files.older_bytes * removable // max(1, files.snapshots - 1)
-
-    @property
-    def _spare_bytes(self) -> int:
-        """The free space for a snapshot, once the removable chains are gone."""
-        return self._open_bytes + self._removable_bytes - self.claim.download_bytes
-
-    @property
-    def can_continue(self) -> bool:
-        """Whether the writer has room for changes or a snapshot without the removable chains."""
-        files = self.files._replace(
-            older_bytes=self.files.older_bytes - self._removable_bytes,
-            snapshots=min(self.files.snapshots, self.guarantee.snapshots),
-        )
-        after = self._replace(free_bytes=self.free_bytes + self._removable_bytes, files=files)
-        return after.fits_changes(_OVERHEAD_BYTES) or after.may_try_snapshot
-
-    @property
-    def is_short(self) -> bool:
-        """Whether old chains should be removed.
-
-        Two snapshots must fit, because a restored cluster starts a new timeline, which may not
-        remove these files, and must be able to replace its own snapshot.
-        """
-        claim, slack_bytes = self.claim, min(_SLACK_BYTES_MAX, self._share_bytes // _SLACK_PART)
-        second_bytes = claim.margin_bytes + self.next_bytes - claim.copied_bytes
-        kept_bytes = max(claim.wanted_bytes, second_bytes)
-        return self._open_bytes < kept_bytes + self.next_bytes + claim.download_bytes + slack_bytes
+        removable = max(0, self.files.snapshots - self.guarantee.snapshots)
+        return self.files.older_bytes * removable // max(1, self.files.snapshots - 1)
 
     @property
     def _replaced_bytes(self) -> int:
-        """The size of the chain that a new snapshot replaces, or the mean of guaranteed chains."""
-        if self.guarantee.snapshots == 1:
-            return self.files.chain_bytes
-        return self.files.finished_bytes // max(self.files.snapshots, self.guarantee.snapshots)
+        """The size of the chain that a new snapshot makes removable."""
+        return (self.files.finished_bytes - self._removable_bytes) // self.guarantee.snapshots
 
     @property
-    def _is_replacement_smaller(self) -> bool:
-        return self._replaced_bytes > self.next_bytes * 9 // 8 + _OVERHEAD_BYTES
+    def _does_snapshot_gain_room(self) -> bool:
+        """A gain below the slack would make the writer take one snapshot after another."""
+        slack_bytes = self.next_bytes // _SLACK_PART + _OVERHEAD_BYTES
+        return self._replaced_bytes > self.next_bytes + slack_bytes
+
+    @property
+    def does_removal_help(self) -> bool:
+        """Whether the writer could continue without the removable chains."""
+        removed_bytes = self._removable_bytes
+        files = self.files._replace(
+            older_bytes=self.files.older_bytes - removed_bytes,
+            snapshots=min(self.files.snapshots, self.guarantee.snapshots),
+        )
+        after = self._replace(files=files, free_bytes=self.free_bytes + removed_bytes)
+        return after.fits_changes(_OVERHEAD_BYTES) or after.fits_snapshot
 
     def fits_changes(self, size_bytes: int) -> bool:
         """Return whether an unfinished segment may grow to `size_bytes`."""
-        left_bytes, margin_bytes = self._open_bytes - size_bytes, self.claim.margin_bytes
-        if left_bytes < self.floor_bytes or self.free_bytes <= margin_bytes:
+        left_bytes = self.room_bytes - size_bytes
+        if left_bytes < 0 or self.free_bytes <= 0:
             return False
-        spare_bytes, kept_bytes = self._spare_bytes - margin_bytes, self.next_bytes * 9 // 8
-        # If the snapshot's space is gone already, stopping now would gain nothing.
-        is_replaceable = spare_bytes >= min(self.next_bytes, self.files.snapshot_bytes)
-        if not (is_replaceable and self._is_replacement_smaller):
-            spare_bytes += self.claim.download_bytes
-            kept_bytes = min(kept_bytes, self.files.chain_bytes // _LAST_PART)
-        return spare_bytes - size_bytes >= kept_bytes
+        leaves_room = left_bytes + self._removable_bytes >= self.next_bytes
+        return leaves_room or not self._does_snapshot_gain_room
 
     @property
     def fits_snapshot(self) -> bool:
-        """Whether a snapshot fits. It may borrow space that the older files will return."""
-        left_bytes = self.free_bytes - self.next_bytes - self.claim.download_bytes
-        if left_bytes >= self.floor_bytes:
+        """Whether a snapshot may begin."""
+        if self.next_bytes > self.free_bytes:
+            return False
+        if self.next_bytes <= self.room_bytes:
             return True
-        is_last_resort = self.files.snapshots <= self.guarantee.snapshots
-        may_borrow = is_last_resort or not self.guarantee.keeps_period
-        repays = (
-            self._is_replacement_smaller or left_bytes + self._replaced_bytes >= self.floor_bytes
-        )
-        return may_borrow and repays and left_bytes >= self.claim.margin_bytes
-
-    @property
-    def may_try_snapshot(self) -> bool:
-        """Whether a snapshot may begin. On a compressing file system, less space can be enough."""
-        least_bytes = max(self.next_bytes // 2, self.files.snapshot_bytes)
-        return self.fits_snapshot or (not self.floor_bytes and self.free_bytes >= least_bytes)
+        if self.guarantee.keeps_period and self._removable_bytes:
+            return False  # The oldest chain will expire without a new snapshot.
+        # The snapshot exceeds the limit, but only until the chain that it replaces is removed.
+        fits_afterwards = self.next_bytes <= self.room_bytes + self._replaced_bytes
+        return fits_afterwards or self._does_snapshot_gain_room
 
     def is_snapshot_due(self, writer: str) -> bool:
-        """Return whether the latest chain has used its part of the space."""
+        """Return whether the latest chain has used its part of the limit."""
         count = self.guarantee.snapshots
-        part_bytes = (self._share_bytes - (count + 1) * self.next_bytes) // (count + 2)
-        limit_bytes = max(part_bytes, self.next_bytes // 2 + _OVERHEAD_BYTES)
+        part_bytes = (self.limit_bytes - (count + 1) * self.next_bytes) // (count + 2)
+        due_bytes = max(part_bytes, self.next_bytes // 2 + _OVERHEAD_BYTES)
         if writer != self.files.first_writer:  # The writers of a directory need only one snapshot.
-            limit_bytes += limit_bytes // 2
-        return self.files.changes_bytes > limit_bytes and self.fits_snapshot
+            due_bytes += due_bytes // 2
+        return self.files.changes_bytes > due_bytes and self.fits_snapshot
 
     @property
     def must_replace_chain(self) -> bool:
@@ -226,23 +200,21 @@ class Budget(NamedTuple):
 
         The missed changes can be as large as a snapshot, and would then leave no room for one.
         """
-        is_tight = self._spare_bytes - self.floor_bytes < self.next_bytes * 9 // 4
-        return is_tight and self._is_replacement_smaller and self.fits_snapshot
+        is_tight = self.room_bytes + self._removable_bytes < 2 * self.next_bytes
+        return is_tight and self._does_snapshot_gain_room and self.fits_snapshot
 
 
 class _Listing(NamedTuple):
-    files: Files
-    claim: Claim
-    free_bytes: int
+    usage: Usage
+    written_bytes: int
     due_s: float
 
 
 class BackupSpace:
-    """Measures the `Budget` of one writer. The methods block, and may run on any thread.
+    """Measures the `Usage` of one writer. The methods block, and may run on any thread.
 
-    `data_bytes` returns the size of the cluster's data, or 0 if that is unknown. `claim` returns
-    what others need of the disk, given the size of the backup. `short` is called when a listing
-    finds too little space.
+    `set_bytes` is the operator's limit, or 0. `next_bytes` returns the space that a snapshot needs,
+    or 0 if that is unknown. `short` is called when a listing finds too little room.
     """
 
     def __init__(
@@ -250,23 +222,37 @@ class BackupSpace:
         writer: TimelineWriter,
         guarantee: Guarantee,
         *,
-        data_bytes: Callable[[], int],
-        claim: Callable[[Disk, int], Claim],
+        set_bytes: int,
+        next_bytes: Callable[[], int],
+        member: MemberDisk | None,
         short: Callable[[], None],
     ) -> None:
         self._writer = writer
         self._guarantee = guarantee
-        self._data_bytes = data_bytes
-        self._claim = claim
+        self._set_bytes = set_bytes
+        self._next_bytes = next_bytes
+        self._member = member
         self._short = short
         self._listing: _Listing | None = None
 
-    def measure(self) -> Budget:
-        """List the files, and return the current budget."""
+    @property
+    def is_member_low(self) -> bool:
+        """Whether the writer's member lacks space, and has files on the backup's disk."""
+        return self._member is not None and self._member.lacks_space
+
+    def measure(self) -> Usage:
+        """List the files, and return the current usage."""
+        written_bytes = self._writer.written_bytes
         files, disk = count_files(file_sizes(self._writer.path)), measure(self._writer.path)
-        claim = self._claim(disk, files.finished_bytes + files.unfinished_bytes)
-        self._listing = _Listing(files, claim, disk.free_bytes, time.monotonic() + LISTING_S)
-        return self._budget(self._listing, disk.free_bytes)
+        limit = limit_bytes(
+            disk,
+            backup_bytes=files.finished_bytes + files.unfinished_bytes,
+            member_bytes=self._member.used_bytes(disk) if self._member else None,
+            set_bytes=self._set_bytes,
+        )
+        usage = self._usage(files, limit, disk)
+        self._listing = _Listing(usage, written_bytes, time.monotonic() + LISTING_S)
+        return usage
 
     def is_snapshot_due(self) -> bool:
         """Return whether the writer should end its chain early."""
@@ -275,32 +261,39 @@ class BackupSpace:
 
     def expect_changes(self, size_bytes: int) -> None:
         """Raise NoRoom unless an unfinished segment may grow to `size_bytes`."""
-        if self._estimate().fits_changes(size_bytes):
-            return
-        if not (budget := self.measure()).fits_changes(size_bytes):
-            raise NoRoom(self._writer.directory, budget.floor_bytes)
+        self._expect(lambda usage: usage.fits_changes(size_bytes), self._estimate())
 
     def expect_snapshot(self) -> None:
         """Raise NoRoom unless a snapshot may begin."""
-        if not (budget := self.measure()).may_try_snapshot:
-            raise NoRoom(self._writer.directory, budget.floor_bytes)
+        self._expect(lambda usage: usage.fits_snapshot, self.measure())
 
-    def check_reserve(self) -> None:
+    def check_margin(self) -> None:
         """Raise NoRoom if a file that is being written must be abandoned."""
-        if (budget := self._estimate()).free_bytes < budget.claim.margin_bytes:
-            raise NoRoom(self._writer.directory, budget.claim.margin_bytes)
+        self._expect(lambda usage: usage.free_bytes >= 0, self._estimate())
 
-    def _estimate(self) -> Budget:
-        """Return the budget from the current free space and a recent listing."""
-        listing, free_bytes = self._listing, measure(self._writer.path).free_bytes
+    def _expect(self, fits: Callable[[Usage], bool], recent: Usage) -> None:
+        if self.is_member_low:
+            raise NoRoom(self._writer.directory, "the member needs the space")
+        if not fits(recent) and not fits(usage := self.measure()):
+            why = f"the backup's limit is {format_size(usage.limit_bytes)}"
+            raise NoRoom(self._writer.directory, why)
+
+    def _estimate(self) -> Usage:
+        """Return the usage from the current free space and a recent listing."""
+        listing = self._listing
         if listing is not None and time.monotonic() < listing.due_s:
-            room_bytes = abs(free_bytes - listing.claim.wanted_bytes)
-            if abs(free_bytes - listing.free_bytes) < room_bytes // _LISTING_PART + _OVERHEAD_BYTES:
-                return self._budget(listing, free_bytes)
-        if (budget := self.measure()).is_short:
+            listed = listing.usage
+            usage = self._usage(listed.files, listed.limit_bytes, measure(self._writer.path))
+            # Some file systems report no free space, and other writers can share the directory.
+            written_bytes = self._writer.written_bytes - listing.written_bytes
+            changed_bytes = max(written_bytes, abs(usage.free_bytes - listed.free_bytes))
+            if changed_bytes < abs(listed.room_bytes) // _LISTING_PART + _OVERHEAD_BYTES:
+                return usage
+        if (usage := self.measure()).is_short:
             self._short()
-        return budget
+        return usage
 
-    def _budget(self, listing: _Listing, free_bytes: int) -> Budget:
-        next_bytes = (self._data_bytes() or listing.files.snapshot_bytes) + _OVERHEAD_BYTES
-        return Budget(free_bytes, listing.claim, listing.files, next_bytes, self._guarantee)
+    def _usage(self, files: Files, limit: int, disk: Disk) -> Usage:
+        free_bytes = disk.free_bytes - margin_bytes(disk.total_bytes)
+        next_bytes = (self._next_bytes() or files.snapshot_bytes) + _OVERHEAD_BYTES
+        return Usage(files, limit, free_bytes, next_bytes, self._guarantee)

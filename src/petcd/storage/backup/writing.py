@@ -86,6 +86,7 @@ class TimelineWriter:
         self.keys = keys
         self.run = run or Run()
         self.latest: tuple[str, ...] = ()
+        self.written_bytes = 0  # in finished files
         self._alive = ""
         self.path = os.path.join(directory, timeline)
         self.temporary_prefix = f".{writer}-"
@@ -211,6 +212,7 @@ class FileWriter:
             self._file.close()
             os.rename(self._temporary, path)
             sync_directory(owner.path)
+            owner.written_bytes += self.size
             if is_chained:
                 owner.digest = self._digest
             if self._run.startswith(owner.run_name):

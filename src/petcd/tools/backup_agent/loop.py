@@ -34,7 +34,7 @@ from petcd.storage.backup.retention import snapshot_age_ms
 from petcd.storage.backup.space import NoRoom
 from petcd.storage.backup.timeline_names import newest_name, next_name, watch_stem
 from petcd.storage.backup.writing import TimelineWriter
-from petcd.storage.disk_space import FULL_ERRORS, PACKED_RATIO_MAX, Claim, Disk
+from petcd.storage.disk_space import FULL_ERRORS, PACKED_RATIO_MAX
 from petcd.tools.backup_agent.clock import RevisionClock, Sampler
 from petcd.tools.backup_agent.events import RevisionAssembler
 from petcd.tools.backup_agent.history import History, auth_version_at, divergence, read_history
@@ -118,7 +118,7 @@ class BackupLoop:
         self._users_at = 0.0
         self._needs_fragments = False  # Whether a response was too large for one message.
         self._download_bytes = 0
-        self._hashed_revision = self._stalled_revision = 0
+        self._hashed_revision = self._stalled_revision = self._paused_revision = 0
 
     def run(self) -> None:
         """Back up until stopped, and retry whenever the cluster is unavailable or the disk full.
@@ -162,20 +162,26 @@ class BackupLoop:
             if error.errno not in FULL_ERRORS or self._recorder is None:
                 raise
             self._log("error", "the backup's disk is full; retrying", error=str(error))
+            self._paused_revision = self._recorder.history.revision
             while self._job and not self._job.done() and not self._stop.is_set():
                 wait([self._job], POLL_S)  # The next writer would remove the job's snapshot.
             self._stem = ""
             if self._stop.wait(FULL_PAUSE_S):
                 raise  # The exit code must show that the last changes are missing.
 
-    def _claim(self, disk: Disk, backup_bytes: int) -> Claim:
-        """Return the space for the next download, unless a download may be using it."""
+    def _snapshot_bytes(self) -> int:
+        """Return the space for the next snapshot, and for its download unless that has begun."""
+        data_bytes, total_bytes = self._sampler.data_bytes, self._sampler.total_bytes
         if self._settings.scratch != self._settings.directory or self._job is not None:
-            return Claim()
+            return data_bytes
         # etcd sends its whole file. petcd's snapshot can be larger than the size that it reports.
-        total_bytes = self._sampler.total_bytes
         last_bytes = min(self._download_bytes, int(PACKED_RATIO_MAX * total_bytes))
-        return Claim(download_bytes=max(total_bytes, last_bytes))
+        return data_bytes + max(total_bytes, last_bytes)
+
+    def _hold(self, revision: int) -> None:
+        """Ask the cluster to keep its history, unless the backup waits there for space."""
+        if revision != self._paused_revision:
+            self._source.hold(self._settings.directory, revision)
 
     def _follow_or_pause(self) -> Iterator[None]:
         self._is_done = self._stop.is_set()
@@ -217,10 +223,10 @@ class BackupLoop:
             if not (
                 self._ended or is_replaced or self._source.is_compacted(recorder.history.revision)
             ):
-                self._source.hold(self._settings.directory, recorder.history.revision)
+                self._hold(recorder.history.revision)
                 return recorder
             recorder.space.expect_snapshot()
-        self._source.hold(self._settings.directory, header.revision)
+        self._hold(header.revision)
         run = self._wall.new_run()
         with self._download() as snapshot:
             self._check_clock(run)
@@ -300,7 +306,7 @@ class BackupLoop:
         self._version = history.version.decode()
         self._hash_at = time.monotonic() + self._settings.hash_interval_s
         self._job = None
-        space = self._housekeeper.use(writer, lambda: self._sampler.data_bytes, self._claim)
+        space = self._housekeeper.use(writer, self._snapshot_bytes)
         finished = self._settings.finished
         return Recorder(
             self._source,
@@ -350,7 +356,7 @@ class BackupLoop:
                 self._check_stall()
             recorder.segments.finish_if_due()
             if recorder.segments.wait_s() is None:  # All received revisions are on disk.
-                self._source.hold(self._settings.directory, recorder.history.revision)
+                self._hold(recorder.history.revision)
             self._run_periodic_jobs(recorder)
         if not self._ended:
             self._drain(stream, assembler, recorder, check)

@@ -19,6 +19,7 @@ from petcd.errors import OutcomeUnknown
 from petcd.server.backup import capture, continuity, service, stream
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
+from petcd.server.durability import backup_holds
 from petcd.storage.backup import housekeeping, rotation, space
 from petcd.storage.backup.catalog import read_catalog
 from petcd.storage.backup.encryption import create_key_file, load_keys
@@ -278,6 +279,22 @@ def test_a_full_disk_leaves_a_visible_gap_if_the_history_is_compacted(site, monk
     assert (end, after) == (before, (last, last))
     site.wait_for_log("the backup has a gap")
     assert "was not backed up between" in site.verify().warnings[0]
+
+
+def test_a_backup_that_waits_for_space_holds_no_history(site, monkeypatch):
+    monkeypatch.setattr(backup_holds, "SILENT_S_MAX", 1.5)
+    client, runtime = site.start(), site.cluster.engine("a").runtime
+
+    def is_holding():
+        holds = site.cluster.read(lambda: list(runtime.backup_holds.report(time.monotonic())))
+        return any(hold.running_ms for hold in holds)
+
+    site.wait_for_backup()
+    with monkeypatch.context() as patch:
+        patch.setattr(space, "measure", lambda path: Disk(1 << 30, 0))
+        client.put("k", "v")
+        wait_until(lambda: not is_holding())
+    wait_until(is_holding)
 
 
 def test_a_hanging_directory_uses_bounded_memory_and_recovers(

@@ -15,7 +15,12 @@ def test_the_directory_alone_enables_backups_with_defaults():
 
 @pytest.mark.parametrize("flags", [[], ["--backup-dir=b"]])
 def test_typing_the_defaults_changes_nothing(flags):
-    names = ("auto-compaction-retention", "backup-retention", "backup-retention-count")
+    names = (
+        "auto-compaction-retention",
+        "backup-retention",
+        "backup-retention-count",
+        "backup-max-bytes",
+    )
     typed = load_config([*flags, *(f"--{name}=auto" for name in names)], {})
     assert typed == load_config(flags, {})
 
@@ -37,6 +42,7 @@ def test_an_empty_directory_disables_backups_despite_other_backup_flags():
         ("--backup-dir=b --backup-retention=0", "--backup-retention must be at least 1s"),
         ("--backup-dir=b --backup-verify-interval=-1h", "-interval must be at least 1s"),
         ("--backup-dir=b --backup-retention-count=0", "-count must be at least 1"),
+        ("--backup-dir=b --backup-max-bytes=10", "-bytes must be at least 1048576, or auto"),
         ("--backup-dir=b --backup-remote=copy", "must be an rclone destination"),
         ("--backup-dir=/b --backup-remote=/b/copy", "must not overlap"),
         ("--backup-remote=s3:copy", "requires --backup-dir"),

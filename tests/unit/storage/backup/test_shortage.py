@@ -9,13 +9,14 @@ from random import Random
 
 import pytest
 
-from petcd.storage.backup import retention, space
+from petcd.storage.backup import member_disk, retention, space
 from petcd.storage.backup.housekeeping import Housekeeper, merge_segments
+from petcd.storage.backup.member_disk import MemberDisk
 from petcd.storage.backup.planning import Target
 from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.shortage import FILLING, PATIENCE_S, SHORTENED
-from petcd.storage.backup.space import Budget, Files, Guarantee, NoRoom
-from petcd.storage.disk_space import Claim, Disk, MemberUsage, file_sizes, member_claim
+from petcd.storage.backup.space import Files, Guarantee, NoRoom, Usage, limit_bytes
+from petcd.storage.disk_space import BACKUP, DATA, WAL, Disk, file_sizes, planned_bytes
 from tests.support.tools.backup_histories import ENTRY_MS, Backup, random_history
 
 HISTORY = random_history(3, 100)
@@ -33,7 +34,7 @@ class Rig:
         for start in range(0, 100, 20):
             self.snapshots.append(self.backup.snapshot(start))
             self.backup.segments(start, start + 20, size=2)
-        self.total_bytes, self.claim = self.used_bytes(), Claim()
+        self.total_bytes, self.other_bytes = self.used_bytes(), 0
         monkeypatch.setattr(shutil, "disk_usage", self._usage)
         monkeypatch.setattr(time, "monotonic", lambda: self.now_s)
         monkeypatch.setattr(space, "_OVERHEAD_BYTES", 0)
@@ -43,19 +44,20 @@ class Rig:
         return sum(file_sizes(self.backup.writer.path).values())
 
     def _usage(self, path: str) -> tuple[int, int, int]:
-        used = self.used_bytes()
+        used = self.used_bytes() + self.other_bytes
         return max(used, self.total_bytes), used, max(0, self.total_bytes - used)
 
-    def start(self, guarantee: Guarantee) -> Housekeeper:
+    def start(self, guarantee: Guarantee, limit_bytes: int = 0, member=None) -> Housekeeper:
         housekeeper = Housekeeper(
             retention_s=RETENTION_S,
             retention_count=max(2, guarantee.snapshots),
             finished=pytest.fail,
             report=lambda message: None,
             guarantee=guarantee,
+            limit_bytes=limit_bytes,
             warn=lambda message, **fields: self.warnings.update({message: fields}),
         )
-        housekeeper.use(self.backup.writer, claim=lambda *_: self.claim)
+        self.space = housekeeper.use(self.backup.writer, member=member)
         housekeeper.run_once()
         return housekeeper
 
@@ -72,9 +74,11 @@ def rig(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Rig:
     return Rig(tmp_path, monkeypatch)
 
 
-def test_the_default_retention_gives_up_no_more_than_it_must(rig: Rig) -> None:
-    rig.total_bytes += rig.total_bytes // 5
-    rig.start(DEFAULT)
+@pytest.mark.parametrize("is_set", [False, True])
+def test_the_default_retention_gives_up_no_more_than_it_must(rig: Rig, is_set: bool) -> None:
+    limit = rig.used_bytes() * 11 // 10
+    rig.total_bytes = 100 * limit if is_set else limit * 5 // 4
+    rig.start(DEFAULT, limit if is_set else 0)
     assert rig.first_index() == 20 and list(rig.warnings) == [SHORTENED]
 
 
@@ -82,16 +86,14 @@ def test_the_default_retention_gives_up_no_more_than_it_must(rig: Rig) -> None:
 def test_the_last_chains_and_other_clusters_stay_on_any_disk(rig: Rig, guarantee, first) -> None:
     other = Backup(rig.directory, random_history(4, 20), timeline="other")
     theirs = [other.snapshot(0), *other.segments(0, 20), other.snapshot(20)]
-    rig.claim = Claim(wanted_bytes=100 * MB)
-    rig.start(guarantee)
+    rig.start(guarantee, limit_bytes=rig.used_bytes() * guarantee.snapshots * 22 // 100)
     assert rig.first_index() == first and all(path.exists() for path in theirs)
 
 
 def test_a_corrupt_snapshot_replaces_no_chain(rig: Rig) -> None:
     for path in (rig.snapshots[1], rig.snapshots[4]):
         path.write_bytes(path.read_bytes()[:-3])
-    rig.claim = Claim(wanted_bytes=100 * MB)
-    rig.start(DEFAULT)
+    rig.start(DEFAULT, limit_bytes=rig.used_bytes() // 4)
     assert rig.first_index() == 60
 
 
@@ -108,7 +110,7 @@ def test_files_are_removed_although_no_marker_fits(rig: Rig, monkeypatch) -> Non
 
 @pytest.mark.parametrize(
     ("error", "first"),
-    [(OSError(errno.EDQUOT, ""), 20), (OSError(errno.EIO, ""), 0), (NoRoom("", 0), 0)],
+    [(OSError(errno.EDQUOT, ""), 20), (OSError(errno.EIO, ""), 0), (NoRoom("", ""), 0)],
 )
 def test_a_limit_that_the_disk_does_not_show_costs_one_chain(rig: Rig, error, first) -> None:
     rig.total_bytes *= 10
@@ -123,7 +125,8 @@ def test_a_limit_that_the_disk_does_not_show_costs_one_chain(rig: Rig, error, fi
 
 
 def test_history_stays_if_the_backup_would_pause_without_it_too(rig: Rig) -> None:
-    rig.claim = Claim(*[rig.total_bytes] * 3)
+    rig.other_bytes = 100 * rig.total_bytes
+    rig.total_bytes += rig.other_bytes
     housekeeper = rig.start(DEFAULT)
     for _ in range(5):
         rig.now_s += PATIENCE_S
@@ -153,7 +156,7 @@ def test_only_a_disk_that_stays_full_costs_history(rig: Rig, lasts: bool) -> Non
 def test_the_backup_makes_room_for_its_own_growth_at_once(rig: Rig) -> None:
     for path in rig.snapshots[3:]:
         path.rename(rig.directory / path.name)
-    rig.total_bytes += rig.total_bytes // 5
+    rig.total_bytes = rig.total_bytes * 11 // 8
     housekeeper = rig.start(DEFAULT)
     assert not rig.warnings
     for path in rig.snapshots[3:]:
@@ -189,23 +192,65 @@ def test_a_stopped_backup_with_room_never_shrinks(rig: Rig) -> None:
     assert rig.first_index() == 0 and not rig.warnings
 
 
-def test_a_set_retention_warns_long_before_the_disk_is_full(rig: Rig) -> None:
-    rig.total_bytes *= 4
-    housekeeper = rig.start(PERIOD)
+def grow(rig: Rig, monkeypatch, limit_bytes: int) -> Housekeeper:
+    """Add 1 MB a minute for ten minutes, with a retention of an hour."""
+    monkeypatch.setitem(globals(), "RETENTION_S", 3600)
+    rig.total_bytes = 1000 * limit_bytes
+    housekeeper = rig.start(PERIOD, limit_bytes)
+    for minute in range(1, 11):
+        files = Files(changes_bytes=minute * MB)
+        monkeypatch.setattr(space, "count_files", lambda sizes, files=files: files)
+        rig.now_s += 60
+        housekeeper.run_once()
+    return housekeeper
+
+
+def test_a_set_retention_warns_long_before_the_limit_while_the_backup_grows(rig: Rig, monkeypatch):
+    housekeeper = grow(rig, monkeypatch, 40 * MB)
     full_in_s = int(rig.warnings[FILLING]["full_in"].removesuffix("s"))
-    assert full_in_s == pytest.approx(300 * ENTRY_MS / 1000, rel=0.1)
-    rig.total_bytes *= 4
-    housekeeper.run_once()
-    assert not housekeeper.shortage.is_filling
-
-
-def test_the_warning_ends_when_the_backup_stops_growing(rig: Rig) -> None:
-    rig.total_bytes *= 4
-    housekeeper = rig.start(PERIOD)
-    assert housekeeper.shortage.is_filling
+    assert housekeeper.shortage.is_filling and full_in_s == pytest.approx(38 * 60, rel=0.2)
     rig.now_s += 60
     housekeeper.run_once()
     assert not housekeeper.shortage.is_filling
+
+
+def test_a_set_retention_that_fits_gives_no_warning(rig: Rig, monkeypatch) -> None:
+    grow(rig, monkeypatch, 100 * MB)
+    assert not rig.warnings
+
+
+@pytest.mark.parametrize("guarantee", [DEFAULT, PERIOD])
+def test_a_member_that_lacks_space_pauses_its_backup(rig: Rig, guarantee: Guarantee) -> None:
+    rig.total_bytes *= 10
+    paths, states = dict.fromkeys(("backup", "snap", "wal"), str(rig.directory)), [True]
+    housekeeper = rig.start(guarantee, member=MemberDisk(**paths, is_low=lambda: states[-1]))
+    for write in (lambda: rig.space.expect_changes(1), rig.space.expect_snapshot):
+        with pytest.raises(NoRoom, match="the member needs the space"):
+            write()
+    assert rig.first_index() == 0
+    rig.now_s += PATIENCE_S
+    housekeeper.run_once()
+    assert rig.first_index() == (0 if guarantee.keeps_period else 20)
+    states.append(False)
+    rig.space.expect_changes(1)
+
+
+def test_a_member_that_lacks_space_on_another_disk_keeps_its_backup(rig: Rig, monkeypatch) -> None:
+    rig.total_bytes *= 10
+    monkeypatch.setattr(member_disk, "measure", lambda path: Disk(MB, 0))
+    member = MemberDisk(backup=str(rig.directory), snap="/a/b", wal="/a/c", is_low=lambda: True)
+    rig.start(DEFAULT, member=member)
+    rig.space.expect_changes(1)
+
+
+def test_a_set_limit_holds_on_a_disk_that_reports_no_size(rig: Rig, monkeypatch) -> None:
+    monkeypatch.setattr(space, "measure", lambda path: Disk())
+    rig.start(PERIOD, limit_bytes=2 * rig.used_bytes())
+    with pytest.raises(NoRoom, match="the backup's limit is"):
+        for _ in range(200):
+            rig.space.expect_changes(1)
+            rig.backup.segments(0, 100, size=50)
+            rig.backup.writer.run_name += "0"
 
 
 def test_no_merged_segment_keeps_the_changes_before_a_snapshot(rig: Rig) -> None:
@@ -220,49 +265,51 @@ def test_no_burst_leaves_a_chain_that_cannot_be_replaced(guarantee: Guarantee) -
     random = Random(1)
     for _ in range(300):
         size = random.randint(1, 2000) * MB
-        claim = random.choice((Claim(), Claim(50 * MB, 50 * MB + size, 50 * MB + 3 * size)))
-        free = claim.wanted_bytes + int(size * random.uniform(1.6, 20))
-        budget = Budget(free, claim, Files(snapshot_bytes=size, snapshots=1), size, guarantee)
-        while budget.fits_changes(batch := random.randint(1, size // 4)):
-            files = budget.files._replace(changes_bytes=budget.files.changes_bytes + batch)
-            budget = budget._replace(free_bytes=budget.free_bytes - batch, files=files)
-        assert budget.free_bytes >= claim.needed_bytes, budget
-        assert budget.must_replace_chain and budget.free_bytes - size >= claim.margin_bytes, budget
+        limit = int(size * random.uniform(2.5, 20))
+        usage = Usage(Files(snapshot_bytes=size, snapshots=1), limit, limit - size, size, guarantee)
+        while usage.fits_changes(batch := random.randint(1, size // 4)):
+            files = usage.files._replace(changes_bytes=usage.files.changes_bytes + batch)
+            usage = usage._replace(free_bytes=usage.free_bytes - batch, files=files)
+        assert usage.must_replace_chain and usage.room_bytes >= size, usage
 
 
-def test_the_default_retention_leaves_room_for_the_timeline_of_a_restored_cluster() -> None:
-    old = Budget(0, Claim(), Files(9000 * MB, 1500 * MB, snapshots=4), 1500 * MB, DEFAULT)
-    free = next(n for n in range(0, 9000 * MB, MB) if not old._replace(free_bytes=n).is_short)
-    new = old._replace(free_bytes=free - 1500 * MB, files=Files(0, 1500 * MB, snapshots=1))
-    assert new.fits_changes(200 * MB) and new.fits_snapshot
+@pytest.mark.parametrize("guarantee", [DEFAULT, PERIOD, Guarantee(snapshots=2)])
+def test_the_last_chains_can_be_renewed_at_the_limit_but_not_in_the_margin(guarantee) -> None:
+    files = Files(8 * MB * (guarantee.snapshots - 1), MB, 7 * MB, snapshots=guarantee.snapshots)
+    usage = Usage(files, files.finished_bytes, 2 * MB, 2 * MB, guarantee)
+    assert not usage.fits_changes(1) and usage.must_replace_chain
+    assert not usage._replace(free_bytes=MB).fits_snapshot
 
 
-def test_a_guaranteed_number_of_snapshots_can_still_be_renewed() -> None:
-    files, claim = Files(8 * MB, MB, snapshots=2), Claim(9 * MB, 11 * MB, 17 * MB)
-    budget = Budget(11 * MB, claim, files, MB, Guarantee(snapshots=2))
-    assert not budget.fits_changes(1) and budget.must_replace_chain
+def test_a_snapshot_that_can_never_fit_stops_no_changes() -> None:
+    usage = Usage(Files(0, MB, 9 * MB, snapshots=1), 800 * MB, 1000 * MB, 2000 * MB, PERIOD)
+    assert usage.fits_changes(MB) and not usage.must_replace_chain
 
 
-def test_a_download_that_does_not_fit_stops_no_changes() -> None:
-    claim, files = Claim(download_bytes=2000 * MB), Files(0, MB, 9 * MB, snapshots=1)
-    budget = Budget(1000 * MB, claim, files, MB, PERIOD)
-    assert budget.fits_changes(MB) and not budget.must_replace_chain
+@pytest.mark.parametrize("quota", [2 << 30, 8 << 30, 100 << 30])
+def test_a_planned_disk_holds_the_member_and_four_quotas_of_backup(quota: int) -> None:
+    own, shared = planned_bytes([BACKUP], quota), planned_bytes([DATA, WAL, BACKUP], quota)
+    assert limit_bytes(Disk(own, own), backup_bytes=0, member_bytes=None, set_bytes=0) >= 4 * quota
+    limit = limit_bytes(Disk(shared, shared), backup_bytes=0, member_bytes=0, set_bytes=0)
+    assert 4 * quota <= limit <= shared - planned_bytes([DATA, WAL], quota)
 
 
-def test_a_disk_without_room_for_two_snapshots_keeps_room_for_a_much_smaller_one() -> None:
-    budget = Budget(5 * MB, Claim(), Files(0, 7 * MB, snapshots=1), 7 * MB, DEFAULT)
-    assert budget.fits_changes(4 * MB) and not budget.fits_changes(4_500_000)
-
-
-@pytest.mark.parametrize("data_mb", [200, 1000, 2000])
-def test_a_temporary_copy_of_the_database_costs_no_history(data_mb: int) -> None:
-    data, packed = data_mb * MB, int(2.15 * data_mb) * MB
-
-    def is_short(backup: int, copied: int) -> bool:
-        disk = Disk(25_000 * MB, 24_500 * MB - packed - backup - copied)
-        usage = MemberUsage(2048 * MB, packed, packed, copied)
-        claim = member_claim(disk, usage, backup, has_holes=True)
-        return Budget(disk.free_bytes, claim, Files(backup - data, data), data, DEFAULT).is_short
-
-    for backup in range(4000 * MB, 20_000 * MB, 100 * MB):
-        assert is_short(backup, packed) == is_short(backup, 0), backup
+@pytest.mark.parametrize(
+    ("other", "member", "backup", "set_limit", "expected"),
+    [
+        (0, 0, 0, 0, 4000),
+        (0, 5000, 3000, 0, 4000),  # Neither the member's copies nor the backup change the limit.
+        (0, 8000, 0, 0, 1600),
+        (7500, 500, 100, 0, 1000),
+        (0, None, 3000, 0, 8000),
+        (0, 500, 0, 7000, 7000),
+        (4000, 500, 100, 7000, 5500 - (256 << 20) / MB),
+        (9900, None, 0, 0, 0),
+    ],
+)
+def test_the_limit_is_a_share_of_what_other_programs_leave(
+    other, member, backup, set_limit, expected
+):
+    disk = Disk(10_000 * MB, (10_000 - other - (member or 0) - backup) * MB)
+    sizes = {"backup_bytes": backup * MB, "member_bytes": member and member * MB}
+    assert limit_bytes(disk, **sizes, set_bytes=set_limit * MB) == pytest.approx(expected * MB)

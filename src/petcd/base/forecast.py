@@ -1,13 +1,51 @@
-"""Tells whether a size still grows, so that a forecast from its average rate ends in time."""
+"""Estimates when a growing size reaches its limit: the space quota, a disk or a backup's limit."""
 
 from collections import deque
 from typing import Final
 
+# The rate is measured over one to two steps. A step is this part of the scale, and a change below
+# this part of a step is noise.
+_STEP_PART: Final = 10
 _SAMPLES_PER_WINDOW: Final = 10
 _CONTINUING_SHARE: Final = 0.1
 
 
-class RecentGrowth:
+class Forecast:
+    """Extrapolates the growth since a size last shrank.
+
+    A forecast begins once the growth has lasted for `trend_s`, so that one large write is not taken
+    for a trend. It ends after a pause of `pause_s`.
+    """
+
+    def __init__(self, *, pause_s: float, trend_s: float = 0.0) -> None:
+        self._recent = _RecentGrowth(pause_s)
+        self._trend_s = trend_s
+        self._steps: deque[tuple[float, int]] = deque(maxlen=2)  # the time and size at each start
+        self._growing_since_s = 0.0
+
+    def observe(self, now_s: float, used_bytes: int, free_bytes: int, *, scale_bytes: int) -> int:
+        """Record the size, and return the seconds until `free_bytes` are used, or 0 if unknown.
+
+        Each `now_s` is a reading of one monotonic clock. Growth counts from a hundredth of
+        `scale_bytes` on.
+        """
+        self._recent.observe(now_s, used_bytes)
+        steps, step_bytes = self._steps, max(1, scale_bytes) / _STEP_PART
+        if steps and used_bytes < steps[-1][1] - step_bytes / _STEP_PART:
+            steps.clear()
+        if not steps or used_bytes >= steps[-1][1] + step_bytes:
+            steps.append((now_s, used_bytes))
+        span_s, grown_bytes = now_s - steps[0][0], used_bytes - steps[0][1]
+        is_noise = grown_bytes < step_bytes / _STEP_PART
+        if is_noise or self._recent.has_ended(now_s, grown_bytes / max(1.0, span_s)):
+            self._growing_since_s = now_s
+            return 0
+        if free_bytes <= 0 or now_s - self._growing_since_s < self._trend_s:
+            return 0
+        return max(1, int(span_s * free_bytes / grown_bytes))
+
+
+class _RecentGrowth:
     """The growth within the last `window_s`. Each `now_s` is a reading of one monotonic clock.
 
     Only increases count, so that a cleanup does not hide the writes around it.
@@ -52,4 +90,5 @@ class RecentGrowth:
             return False
         start_s, start_bytes = self._samples[0]
         span_s, grown_bytes = now_s - start_s, self._grown_bytes - start_bytes
-        return span_s >= self._window_s and grown_bytes < _CONTINUING_SHARE * bytes_per_s * span_s
+        least_bytes = _CONTINUING_SHARE * bytes_per_s * self._window_s
+        return span_s >= self._window_s and grown_bytes < least_bytes
