@@ -185,3 +185,123 @@ class SamplesResponse(Message):
     election_ms: int = field(4, INT64)
     quota_bytes: int = field(5, INT64)
     samples: list[Sample] = field(6, Sample, REPEATED)
+
+
+class LogoutRequest(Message):
+    """Invalidate the token with which this request is sent."""
+
+
+class LogoutResponse(Message):
+    """``is_invalidated`` is false for a JWT, which is valid until it expires, and if the cluster
+    has etcd members, which keep the token."""
+
+    is_invalidated: bool = field(1, BOOL)
+
+
+class FindRecipesRequest(Message):
+    """Find the locks, queues and services that have a key in a range."""
+
+    key: bytes = field(1, BYTES)
+    range_end: bytes = field(2, BYTES)
+
+
+class Recipe(Message):
+    """``kind`` is "lock", "read-write lock", "queue" or "service". An election or a semaphore is a
+    lock, and a consumer group is a queue. ``name`` is the prefix of the recipe's keys."""
+
+    kind: str = field(1, STRING)
+    name: bytes = field(2, BYTES)
+
+
+class FindRecipesResponse(Message):
+    """One page of recipes. A recipe can occur on several pages.
+
+    The search continues at ``next_key``, which is empty at the end of the range.
+    """
+
+    recipes: list[Recipe] = field(1, Recipe, REPEATED)
+    next_key: bytes = field(2, BYTES)
+
+
+class Participant(Message):
+    """The key of a lock's holder or waiter, or of a service's instance.
+
+    ``name`` is the end of the key, or the instance's address. ``detail`` is the start of the value,
+    or of the instance's metadata. A key that ``is_foreign`` is no waiter, but blocks the lock.
+    """
+
+    key: bytes = field(1, BYTES)
+    name: bytes = field(2, BYTES)
+    detail: bytes = field(3, BYTES)
+    lease: int = field(4, INT64)
+    create_revision: int = field(5, INT64)
+    is_foreign: bool = field(6, BOOL)
+
+
+class RecipeState(Message):
+    """The state of a `Recipe`.
+
+    ``participants`` are the first of the ``total`` keys of a lock, of which the first ``holders``
+    hold it, or the first instances of a service. The other numbers count a queue's jobs.
+    """
+
+    participants: list[Participant] = field(1, Participant, REPEATED)
+    total: int = field(2, INT64)
+    holders: int = field(3, INT64)
+    waiting: int = field(4, INT64)
+    delayed: int = field(5, INT64)
+    running: int = field(6, INT64)
+    dead: int = field(7, INT64)
+    skipped: int = field(8, INT64)
+    is_group: bool = field(9, BOOL)
+
+
+class JobsRequest(Message):
+    """List the first ``limit`` unfinished or ``dead`` jobs of a queue, or the job with ``id``."""
+
+    queue: bytes = field(1, BYTES)
+    dead: bool = field(2, BOOL)
+    limit: int = field(3, INT64)
+    id: bytes = field(4, BYTES)
+
+
+class Job(Message):
+    """A job, with the start of its ``value``. ``revision`` changes with each delivery.
+
+    ``worker`` is `HOST:PID`. A message that ``is_unread`` is still in its topic, and not yet in the
+    queue of the consumer group.
+    """
+
+    id: bytes = field(1, BYTES)
+    key: bytes = field(2, BYTES)
+    revision: int = field(3, INT64)
+    state: str = field(4, STRING)
+    priority: int = field(5, INT64)
+    attempts: int = field(6, INT64)
+    value: bytes = field(7, BYTES)
+    last_error: bytes = field(8, BYTES)
+    worker: bytes = field(9, BYTES)
+    started_ms: int = field(10, INT64)
+    is_unread: bool = field(11, BOOL)
+
+
+class JobsResponse(Message):
+    """Jobs in the order of their delivery. With ``more``, the limit has cut the list."""
+
+    jobs: list[Job] = field(1, Job, REPEATED)
+    more: bool = field(2, BOOL)
+
+
+class ChangeJobRequest(Message):
+    """Cancel or ``revive`` the job with ``id``, if it still has ``revision``."""
+
+    queue: bytes = field(1, BYTES)
+    id: bytes = field(2, BYTES)
+    revision: int = field(3, INT64)
+    revive: bool = field(4, BOOL)
+
+
+class ChangeJobResponse(Message):
+    """``succeeded`` is false if the job has changed, is running or no longer exists."""
+
+    succeeded: bool = field(1, BOOL)
