@@ -146,7 +146,7 @@ def test_read_only_mode_hides_editing_controls_and_persists_in_the_tab(
     )
     refusal = page.run(
         """return import("/console/api.js")
-          .then(({ grant }) => grant(60)).catch((error) => error.message)"""
+          .then(({ call }) => call("v3/lease/grant", { TTL: 60 })).catch((error) => error.message)"""
     )
     assert refusal == "Read-only mode is on. Nothing was changed."
     page.click("Read-only")
@@ -365,7 +365,7 @@ def test_a_reader_sees_only_her_keys_and_no_editing_controls(
     browser.type("input[name=username]", "ann")
     browser.type(PASSWORD, "wrong")
     browser.click("Log in", "dialog button")
-    browser.see("invalid user ID or password", "dialog .fault")
+    browser.see("The user name or the password is wrong.", "dialog .fault")
     browser.type(PASSWORD, "a")
     browser.click("Log in", "dialog button")
     browser.click("a", ".row:not(.branch)")

@@ -137,7 +137,7 @@ def test_yaml_is_highlighted_and_validated(page: Browser, petcd_client: Client) 
     page.see("This value is not valid YAML", "dialog .notice")
     page.click("Cancel")
     page.click("New key")
-    page.type("dialog input[type=text]", "new.yml")
+    page.type("dialog input[name=key]", "new.yml")
     page.type("dialog textarea", "a: [")
     page.click("Create", "dialog button")
     page.see("This value is not valid YAML", "dialog .fault")
@@ -367,7 +367,7 @@ def test_a_rename_that_fails_half_way_is_reported_and_continued(
     page: Browser, petcd_client: Client
 ) -> None:
     put_all(petcd_client, [f"a/{number}" for number in range(210)])
-    page.run(INTERCEPT, 2, "lose the response")
+    page.run(INTERCEPT, 2, "lose the request")
     folder_action(page, "a/", "Rename")
     preview_transfer(page, "b/")
     page.see("210 keys to create", "dialog")
@@ -376,9 +376,9 @@ def test_a_rename_that_fails_half_way_is_reported_and_continued(
     for text in ("100 keys renamed", "100 keys may or may not", "10 keys not processed"):
         assert text in page.text("dialog")
     page.click("Continue", "dialog button")
-    page.see("10 keys to create", "dialog")
+    page.see("110 keys to create", "dialog")
     page.click("Rename", "dialog button")
-    page.see("10 keys renamed", ".note")
+    page.see("110 keys renamed", ".note")
     page.wait("document.querySelector('.told').innerText.startsWith('0 matches')")
     assert set(stored(petcd_client)) == {b"b/%d" % number for number in range(210)}
 

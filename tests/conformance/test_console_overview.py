@@ -85,7 +85,9 @@ def command_for(page: Browser, **fields: str) -> str:
     for name, value in fields.items():
         page.type(f"dialog input[name={name}]", value)
     page.click("Continue", "dialog button")
-    page.see("etcd", "dialog pre")
+    if method == "Add":
+        page.click("Add the learner")
+    page.see("Start the new member", "dialog h2")
     command = page.text("dialog pre")
     page.click("Done")
     return command
@@ -177,7 +179,7 @@ def test_a_follower_moves_the_leader_and_every_page_flags_failures(page: Browser
             """return import("/console/api.js").then(({ call }) =>
               call("v3/kv/range", { key: "YQ==" }, { timeoutMs: 0 })).catch((e) => e.message)"""
         )
-        assert re.search("nothing was changed|reads and writes fail", str(read)), read
+        assert re.search("may have lost its quorum|reads and writes fail", str(read)), read
         page.click("Cluster", "nav a")
         page.run("location.reload()")  # the page must open although no key can be read
         page.wait(f"{row_of(second)}?.innerText.includes('Unreachable')")

@@ -17,9 +17,8 @@ window.writes = 0;
 window.fetch = async (url, request) => {
   if (!request.body?.includes("request_put") || ++writes !== number) return send(url, request);
   if (action === "hold") await new Promise((go) => (window.release = go));
-  const response = await send(url, request);
-  if (action === "lose the response") throw new TypeError("Failed to fetch");
-  return response;
+  if (action === "lose the request") throw new TypeError("Failed to fetch");
+  return send(url, request);
 };
 """
 

@@ -13,7 +13,7 @@ _TEXT = r'"(?:[^"\\]|\\.)*"'
 def texts() -> set[str]:
     found: set[str] = set()
     for name, file in files().items():
-        if name.endswith(".js") and name not in ("chinese.js", "words.js"):
+        if name.endswith(".js") and not name.startswith(("chinese", "words.js")):
             source = file.body.decode()
             found |= set(re.findall(rf"\bt\(\s*({_TEXT})", source))
             for pair in re.findall(rf'\bcount\([^"]*?({_TEXT}), ({_TEXT})', source):
@@ -22,7 +22,8 @@ def texts() -> set[str]:
 
 
 def translated() -> dict[str, str]:
-    source = files()["chinese.js"].body.decode()
+    names = [name for name in files() if re.fullmatch(r"chinese(?!_findings)\w*\.js", name)]
+    source = "".join(files()[name].body.decode() for name in names)
     rows = re.findall(rf"^  ({_TEXT}|\w+): ({_TEXT}),$", source, re.MULTILINE)
     return {name.strip('"'): text[1:-1] for name, text in rows}
 

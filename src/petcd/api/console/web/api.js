@@ -4,30 +4,17 @@
 // so users do not lose unsaved changes.
 
 import { endOf, fromBase64, toBase64 } from "./bytes.js";
+import { ApiError, Code, LoginError, incompleteResponse, isKind, noResponse, serverError } from "./errors.js";
 import { toJson } from "./integers.js";
 import { isChange, mode } from "./mode.js";
 import { may, setPermissions } from "./permissions.js";
 import { t } from "./words.js";
 
 const ROOT = new URL("../", import.meta.url);
-const UNAUTHENTICATED = /invalid auth token|user name is empty|revision of auth store is old|token is not valid/;
 const TIMEOUT_MS = 12000;
 const PROBE_MS = 5000;
 
-export class ApiError extends Error {
-  constructor(message, code = 0, status = 0) {
-    super(message);
-    this.code = code;
-    this.status = status;
-  }
-  /** Whether a write may have been applied despite the error. */
-  get mayHaveApplied() {
-    return this.status === 0 || this.status >= 500 || this.status === 408;
-  }
-}
-
-/** The request needs a login. */
-export class LoginError extends ApiError {}
+export { ApiError, LoginError };
 
 export const session = {
   get token() { return sessionStorage.getItem("token") ?? ""; },
@@ -60,60 +47,62 @@ function send(path, body, signal) {
   return fetch(new URL(path, ROOT), { method: "POST", headers, body: [body].flat().map(toJson).join("\n"), signal });
 }
 
+/** Convert a network error to an ApiError. The caller's own cancellation stays as it is. */
+const failure = (error, signal, create) => (signal?.aborted && signal.reason?.name !== "TimeoutError" ? error : create());
+
+/** Convert the error of a response or of a stream's line. From etcd 3.6 on, a line has no HTTP status. */
+function errorOf({ message, code, grpc_code = code, http_code }, status, isAnonymous) {
+  return serverError({ code: grpc_code ?? Code.NONE, text: String(message), status: http_code ?? status, isAnonymous });
+}
+
+/** Send a request, and return its successful response, whose body is still to be read. */
 async function reach(path, body, signal) {
+  const isAnonymous = !session.token && body.name !== "";
+  let response, text;
   try {
-    return await send(path, body, signal);
+    response = await send(path, body, signal);
+    if (response.ok) return response;
+    text = await response.text();
   } catch (error) {
-    if (signal?.aborted && signal.reason?.name !== "TimeoutError") throw error;
-    throw new ApiError(t("The server is not responding. Your input is preserved; try again when the server is reachable."));
+    throw failure(error, signal, noResponse);
   }
+  const fields = parsed(text);
+  const error = [fields, fields?.error].find((each) => each?.message) ?? { message: text.trim() || `HTTP ${response.status}` };
+  throw errorOf(error, response.status, isAnonymous);
 }
 
-/** The gRPC codes that the gateway maps to an HTTP status of 408, or of 500 and above. */
-const SERVER_FAILURES = [1, 2, 4, 12, 13, 14, 15];
-
-/** Convert a stream's error line. From etcd 3.6 on, the line has no HTTP status. */
-function streamError({ message, code, grpc_code = code, http_code }) {
-  const status = grpc_code === 16 ? 401 : SERVER_FAILURES.includes(grpc_code) ? 503 : 400;
-  return new ApiError(explain(message), grpc_code, http_code ?? status);
-}
-
-async function errorFrom(response, isWrite = false) {
-  const text = await response.text();
+function parsed(text) {
   try {
-    const { message, error, code } = JSON.parse(text);
-    return new ApiError(explain(message ?? error?.message ?? text, isWrite), code, response.status);
+    return JSON.parse(text);
   } catch {
-    return new ApiError(text.trim() || `HTTP ${response.status}`, 0, response.status);
+    return null;
   }
 }
 
-/** Return the server's error message, with advice for well-known errors. */
-function explain(message, isWrite = false) {
-  const hints = {
-    "permission denied": t("ask an administrator for a role with the required permission"),
-    "no leader": t("a majority of the members is unreachable, so reads and writes fail until quorum is restored"),
-    "request timed out": isWrite ? t("the cluster may have lost quorum; check whether the write was applied before you retry")
-      : t("the cluster may have lost quorum; nothing was changed, so you can safely retry"),
-    "database space exceeded": t("compact and defragment, then clear the alarm"),
-    "has been compacted": t("the history at that revision is no longer available"),
-  };
-  const known = Object.keys(hints).find((words) => message.includes(words));
-  const plain = message.replace(/^etcdserver: /, "");
-  return known ? `${plain}: ${hints[known]}` : plain;
+/** Run `work`. If it needs a login, prompt for one and run it again. */
+export async function withLogin(work) {
+  for (;;) {
+    try {
+      return await work();
+    } catch (error) {
+      if (!(error instanceof LoginError && (await hooks.needLogin()))) throw error;
+    }
+  }
 }
 
 /** Send a request and return the parsed response. Throws ApiError. A request with `isBackground`
- * never prompts for a login. */
+ * never prompts for a login.
+ * @param {string} path
+ * @param {any} body
+ * @param {{signal?: AbortSignal, timeoutMs?: number, isBackground?: boolean}} options */
 export async function call(path, body = {}, { signal, timeoutMs = TIMEOUT_MS, isBackground = false } = {}) {
-  if (mode.isReadOnly && isChange(path, body)) throw new ApiError(t("Read-only mode is on. Nothing was changed."));
-  const limits = [signal, timeoutMs && AbortSignal.timeout(timeoutMs)].filter(Boolean);
-  const response = await reach(path, body, AbortSignal.any(limits));
-  if (response.ok) return response.json();
-  const error = await errorFrom(response, isChange(path, body));
-  if (!UNAUTHENTICATED.test(error.message)) throw error;
-  if (!isBackground && (await hooks.needLogin(error.message))) return call(path, body, { signal, timeoutMs });
-  throw new LoginError(t("Log in to continue."), error.code, error.status);
+  if (mode.isReadOnly && isChange(path, body)) throw new ApiError(t("Read-only mode is on. Nothing was changed."), Code.PERMISSION_DENIED);
+  const request = async () => {
+    const limit = AbortSignal.any([signal, timeoutMs && AbortSignal.timeout(timeoutMs)].filter(Boolean));
+    const response = await reach(path, body, limit);
+    return response.json().catch((error) => Promise.reject(failure(error, limit, incompleteResponse)));
+  };
+  return isBackground ? request() : withLogin(request);
 }
 
 /** Return the JSON of a member's route that needs neither a login nor a ready member, or null. */
@@ -123,23 +112,25 @@ export async function getPublic(path) {
   return asked.then((response) => (response.ok ? response.json() : null)).catch(() => null);
 }
 
-/** Yield the `result` of each line of a streaming response. `body` may be a list of requests. */
+/** Yield the `result` of each line of a streaming response. `body` may be a list of requests. Throws
+ * ApiError if the stream ends with an error or is cut off. It never prompts for a login. */
 export async function* lines(path, body, signal) {
+  const isAnonymous = !session.token;
   const response = await reach(path, body, signal);
-  if (!response.ok) throw await errorFrom(response);
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   try {
     for (;;) {
-      const { value, done } = await reader.read();
-      if (done) return;
+      const { value = "", done } = await reader.read().catch((error) => Promise.reject(failure(error, signal, incompleteResponse)));
       const parts = (rest + value).split("\n");
-      rest = parts.pop();
+      rest = done ? "" : parts.pop(); // The line with an error has no newline.
       for (const part of parts.filter(Boolean)) {
-        const { result, error } = JSON.parse(part);
-        if (error) throw streamError(error);
-        yield result;
+        const line = parsed(part);
+        if (line?.error) throw errorOf(line.error, response.status, isAnonymous);
+        if (!line?.result) throw incompleteResponse();
+        yield line.result;
       }
+      if (done) return;
     }
   } finally {
     reader.cancel().catch(() => {}); // release the connection; browsers allow only six per host
@@ -172,33 +163,6 @@ export async function read(key, end = "", more = {}, options = {}) {
 /** Return a key's current value, or its value at `revision`; null if it does not exist. */
 export const get = async (key, revision = 0n) => (await read(key, "", { revision })).kvs[0] ?? null;
 
-const REVISION = { target: "MOD", result: "EQUAL" };
-
-/** Compare-and-swap: write a key if its mod revision is `revision` (0 if it must not exist). Returns
- * the revision of the write, or 0 and the current key-value pair. */
-export async function write(key, value, { revision, lease = "0", keepLease = false }) {
-  const put = { key: toBase64(key), value: toBase64(value), ...(keepLease ? { ignore_lease: true } : { lease }) };
-  const response = await call("v3/kv/txn", {
-    compare: [{ ...REVISION, key: toBase64(key), mod_revision: revision }],
-    success: [{ request_put: put }],
-    failure: [{ request_range: { key: toBase64(key) } }],
-  });
-  if (response.succeeded) return { written: BigInt(response.header.revision) };
-  const there = response.responses[0].response_range?.kvs?.[0];
-  return { written: 0n, there: there ? pair(there) : null };
-}
-
-/** Rename a key, or copy it if `keep` is true. Returns false if the name exists or the key changed. */
-export async function rename(kv, name, keep) {
-  const [from, to] = [toBase64(kv.key), toBase64(name)];
-  const put = { request_put: { key: to, value: toBase64(kv.value), lease: kv.lease } };
-  const response = await call("v3/kv/txn", {
-    compare: [{ ...REVISION, key: from, mod_revision: kv.revision }, { ...REVISION, key: to, mod_revision: 0 }],
-    success: keep ? [put] : [put, { request_delete_range: { key: from } }],
-  });
-  return Boolean(response.succeeded);
-}
-
 /** Yield all key-value pairs of a range in pages, read at a single revision. */
 export async function* pages(key, end, revision = 0n, limit = 200) {
   for (;;) {
@@ -206,6 +170,7 @@ export async function* pages(key, end, revision = 0n, limit = 200) {
     revision ||= page.revision;
     if (page.kvs.length) yield page;
     if (page.count <= page.kvs.length || !end) return;
+    if (!page.kvs.length) throw incompleteResponse();
     key = `${page.kvs.at(-1).key}\0`;
   }
 }
@@ -238,7 +203,6 @@ export async function search(span, text, inValues, signal) {
 // -- leases ---------------------------------------------------------------------------------------
 
 export const timeToLive = (lease, keys = false) => call("v3/lease/timetolive", { ID: lease, keys });
-export const grant = async (seconds) => (await call("v3/lease/grant", { TTL: seconds })).ID;
 
 // -- permissions ----------------------------------------------------------------------------------
 
@@ -265,7 +229,7 @@ export async function useCertificate() {
 /** A certificate without a user or without roles only opens the connection, so a login is needed. */
 async function checkCertificate() {
   const { roles } = await call("v3/auth/user/get", { name: session.certificate }, { isBackground: true }).catch((error) => {
-    if (error instanceof LoginError || /not found|permission denied/.test(error.message)) return {};
+    if (error instanceof LoginError || isKind(error, "userNotFound", "denied")) return {};
     throw error;
   });
   if (!roles?.length) session.certificate = "";

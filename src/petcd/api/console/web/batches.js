@@ -5,16 +5,16 @@
 // deleted together with the write, and must be unchanged too. Each step is a nested transaction, so
 // it is applied completely or not at all, and a conflict on one key does not affect the others.
 
+import { Action, Unconfirmed } from "./action.js";
 import { call, pair, timeToLive } from "./api.js";
 import { toBase64 } from "./bytes.js";
+import { isKind } from "./errors.js";
 
 // The defaults of --max-txn-ops and --max-request-bytes are 128 and 1.5 MiB. Clients cannot query
 // either limit, so a batch that the server rejects is halved.
 const OPERATIONS = 100;
 const BYTES = 1e6;
 const TIMEOUT_MS = 60000;
-
-const isOverLimit = (error) => error.status === 413 || /too many operations|request is too large|larger than max/.test(error.message);
 
 export const isLeaseAlive = async (lease) => Number((await timeToLive(lease)).TTL ?? 0) >= 0;
 
@@ -28,8 +28,8 @@ async function inBatches(items, job, { bytesOf, send, reject }) {
     try {
       await send(items.slice(at, end));
     } catch (error) {
-      if (!isOverLimit(error)) throw error;
-      const isTooMany = error.message.includes("too many operations");
+      if (!isKind(error, "tooLarge", "tooManyOperations")) throw error;
+      const isTooMany = isKind(error, "tooManyOperations");
       if (end - at > 1) {
         if (isTooMany) operationsMax = (end - at) >> 1;
         else bytesMax = bytes >> 1;
@@ -70,7 +70,7 @@ export async function writeAll(steps, job, report, recreate = () => false) {
   const send = async (batch) => {
     const live = await withLiveLeases(batch);
     batch.filter(({ lease }) => expired.has(lease)).forEach((step) => report.skip("expired", step));
-    live.forEach(([step, isWritten]) => (isWritten ? (report.written += 1) : report.skip("changed", step)));
+    live.forEach(([step, outcome]) => (outcome === "written" ? (report.written += 1) : report.skip(outcome, step)));
   };
   // A missing lease fails the whole request, so find the missing leases and retry without their keys.
   const withLiveLeases = async (batch, recreated = new Set()) => {
@@ -78,7 +78,7 @@ export async function writeAll(steps, job, report, recreate = () => false) {
     try {
       return await commit(live, report);
     } catch (error) {
-      if (!error.message.includes("lease not found")) throw error;
+      if (!isKind(error, "leaseNotFound")) throw error;
       const leases = [...new Set(live.map(({ lease }) => lease))].filter((lease) => lease !== "0");
       const areAlive = await Promise.all(leases.map(isLeaseAlive));
       const missing = leases.filter((_, at) => !areAlive[at]);
@@ -91,15 +91,23 @@ export async function writeAll(steps, job, report, recreate = () => false) {
   await inBatches(steps, job, { bytesOf, send, reject: (step) => report.skip("tooLarge", step) });
 }
 
-/** Send one transaction, and return [step, whether it was applied] for each step. */
+/** Send one transaction, and return [step, outcome] for each step: "written", "changed" or "unknown". */
 async function commit(steps, report) {
   if (!steps.length) return [];
-  try {
+  const send = async () => {
     const success = steps.map((step) => ({ request_txn: transactionOf(step) }));
     const { responses } = await call("v3/kv/txn", { success }, { timeoutMs: TIMEOUT_MS });
-    return steps.map((step, at) => [step, Boolean(responses[at].response_txn?.succeeded)]);
+    return steps.map((step, at) => [step, responses[at].response_txn?.succeeded ? "written" : "changed"]);
+  };
+  const check = async () => {
+    const current = await getAll(steps.map(({ key }) => key), { progress() {} });
+    const isWritten = (step, kv = current.get(step.key)) => kv?.revision > step.revision && kv.value === step.value && kv.lease === step.lease;
+    return steps.some((step) => isWritten(step)) && steps.map((step) => [step, isWritten(step) ? "written" : "unknown"]);
+  };
+  try {
+    return await new Action({ send, check }).run();
   } catch (error) {
-    if (error.mayHaveApplied) steps.forEach((step) => report.skip("unknown", step));
+    if (error instanceof Unconfirmed) steps.forEach((step) => report.skip("unknown", step));
     throw error;
   }
 }

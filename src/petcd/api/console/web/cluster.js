@@ -1,12 +1,14 @@
 // The cluster page: the members, maintenance of the whole cluster, and the steps that clear a NOSPACE alarm.
 
-import { addMember } from "./add_member.js";
-import { call, lines, session } from "./api.js";
-import { arrayOf, fromBase64, size } from "./bytes.js";
+import { addMember, showStartCommand } from "./add_member.js";
+import { call, session } from "./api.js";
+import { size } from "./bytes.js";
 import { compact } from "./compaction.js";
-import { adminButton, attempt, button, h, note } from "./dom.js";
+import { startAction } from "./dialogs.js";
+import { adminButton, button, h } from "./dom.js";
+import { downloadSnapshot } from "./downloads.js";
 import { health } from "./health.js";
-import { defragment, makeLeader, promote, remove } from "./member_actions.js";
+import { clearAlarm, defragment, makeLeader, promote, remove } from "./member_actions.js";
 import { MEMBER_HEADS, hexId, memberCells, sorted, table } from "./members.js";
 import { Poller, update } from "./refresh.js";
 import { t } from "./words.js";
@@ -24,11 +26,11 @@ export class ClusterPage {
 
   constructor() {
     this.element = h("div", { class: "page" },
-      h("header", { class: "bar" }, h("h1", {}, t("Cluster")), adminButton(t("Add a member"), () => attempt(() => this.#add()))),
+      h("header", { class: "bar" }, h("h1", {}, t("Cluster")), this.#button(t("Add a member"), addMember)),
       this.#fault, this.#alarms,
       h("section", { class: "card members" }, h("h2", {}, t("Members")), table([...MEMBER_HEADS, t("Database size"), t("Client and peer URLs"), ""], this.#members)),
       h("section", { class: "card" }, h("h2", {}, t("Whole cluster")), this.#facts,
-        h("div", { class: "actions" }, button(t("Download a snapshot"), () => attempt(download), "admin"), compactButton())));
+        h("div", { class: "actions" }, button(t("Download a snapshot"), () => startAction(downloadSnapshot), "admin"), compactButton())));
     health.listen(() => this.element.isConnected && this.status && this.#draw());
   }
 
@@ -38,7 +40,7 @@ export class ClusterPage {
 
   #refresh() {
     health.refresh();
-    return this.#poller.run();
+    this.#poller.run();
   }
 
   async #load(isCurrent) {
@@ -81,49 +83,38 @@ export class ClusterPage {
     const reported = { ...member, is_learner: member.isLearner, lag: -1, ...(health.of(member.ID) && { lag: 0, ...health.of(member.ID) }) };
     const isHere = !session.isStandalone && member.ID === this.status.header.member_id;
     const isHealthy = reported.health === "healthy";
-    const act = (text, action, kind) => this.#button(text, () => action(member), kind);
+    const act = (text, action, kind) => this.#button(text, () => action(member, this.members, this.#isOnlyEndpoint(member)), kind);
     return h("tr", { "data-key": `${member.ID} ${member.name ?? ""}` },
       memberCells(reported, health.urgent, isHere && t("(this member)")),
       h("td", { class: "number", "data-name": t("Database size") }, reported.db_bytes ? size(Number(reported.db_bytes)) : "–",
         reported.db_in_use_bytes && h("span", { class: "under" }, t("{size} in use", { size: size(Number(reported.db_in_use_bytes)) }))),
       h("td", { class: "urls" }, [...(member.clientURLs ?? []), ...member.peerURLs].map((url) => h("code", {}, url))),
       h("td", { class: "end" },
+        !member.name && act(t("Start command"), showStartCommand),
         isHealthy && member.isLearner && act(t("Promote"), promote),
         isHealthy && !member.isLearner && !reported.is_leader && health.report.has_quorum && act(t("Make leader"), makeLeader),
         this.#connected.includes(member.ID) && reported.db_bytes && !member.isLearner && act(t("Defragment"), defragment),
         this.members.length > 1 && act(t("Remove"), remove, "danger")));
   }
 
+  #isOnlyEndpoint({ ID }) {
+    return this.#connected.length ? this.#connected.every((each) => each === ID) : this.status.header.member_id === ID;
+  }
+
   #button(text, action, kind = "") {
-    return adminButton(text, () => attempt(async () => (await action()) && this.#refresh()), kind);
+    return adminButton(text, () => startAction(() => action().finally(() => this.#refresh())), kind);
   }
 
   #alarm({ member_id: ID }) {
     const name = this.#name(ID);
-    const disarm = () => call("v3/maintenance/alarm", { action: "DEACTIVATE", memberID: ID, alarm: "NOSPACE" });
     return h("div", { class: "alarm", "data-key": ID },
       h("b", {}, t("NOSPACE alarm on {member}", { member: name })),
       h("p", {}, t("Delete the keys that you no longer need, then run these steps in order:")),
       h("div", { class: "bar" }, compactButton(),
         this.#connected.includes(ID) ? this.#button(t("Defragment"), () => defragment({ ID, name })) : h("a", { href: "#/overview" }, t("Defragment {member} with etcdctl", { member: name })),
-        this.#button(t("Clear the alarm"), disarm)));
-  }
-
-  async #add() {
-    await addMember(sorted((await call("v3/cluster/member/list", { linearizable: false })).members));
-    await this.#refresh();
+        this.#button(t("Clear the alarm"), () => clearAlarm(ID))));
   }
 }
 
 const compactButton = () =>
-  adminButton(t("Compact history"), () => attempt(async () => compact(BigInt((await call("v3/maintenance/status")).header.revision))));
-
-/** Download a snapshot. Each chunk becomes a Blob, which the browser can spill to disk. */
-async function download() {
-  const parts = [];
-  note(t("Downloading the snapshot…"));
-  for await (const { blob } of lines("v3/maintenance/snapshot", {})) parts.push(new Blob([arrayOf(fromBase64(blob))]));
-  const link = h("a", { href: URL.createObjectURL(new Blob(parts)), download: `etcd-${new Date().toISOString().slice(0, 10)}.db` });
-  link.click();
-  URL.revokeObjectURL(link.href);
-}
+  adminButton(t("Compact history"), () => startAction(async () => compact(BigInt((await call("v3/maintenance/status")).header.revision))));

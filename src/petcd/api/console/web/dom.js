@@ -1,4 +1,4 @@
-// Elements, dialogs and notifications. Strings are always inserted as text, never parsed as HTML.
+// Elements and notifications. Strings are always inserted as text, never parsed as HTML.
 
 import { saveFocus } from "./focus.js";
 import { t } from "./words.js";
@@ -84,55 +84,19 @@ export const select = (options, value, onchange, more = {}) =>
     options.map(([key, text]) => h("option", { value: key, selected: key === value }, text)),
   );
 
-/** Show a dialog, and resolve to the value of the chosen button, or null if canceled. `answers` are
- * rows of [text, kind, value]. A function value is called. If it throws, the dialog stays open with
- * its input and shows the error. */
-export function ask(title, body, answers, { wide = false } = {}) {
-  return new Promise((resolve) => {
-    const fault = h("p", { class: "fault", role: "alert", hidden: true });
-    const restoreFocus = saveFocus(document.body); // the page can be redrawn while the dialog is open
-    const end = (value) => {
-      dialog.close();
-      dialog.remove();
-      restoreFocus();
-      resolve(value);
-    };
-    const choose = async (value) => {
-      if (typeof value !== "function") return end(value);
-      fault.hidden = true;
-      buttons.forEach((each) => (each.disabled = true));
-      try {
-        end((await value()) ?? true);
-      } catch (error) {
-        fault.textContent = error.message;
-        fault.hidden = false;
-      }
-      buttons.forEach((each) => (each.disabled = false));
-    };
-    const buttons = answers.map(([text, kind, value], at) =>
-      h("button", { type: at === answers.length - 1 ? "submit" : "button", class: kind, value: at, onclick: (event) => { event.preventDefault(); choose(value); } }, text),
-    );
-    const cancel = button(answers.length ? t("Cancel") : t("Close"), () => end(null));
-    const form = h("form", { onsubmit: (event) => { event.preventDefault(); choose(answers.at(-1)[2]); } },
-      h("h2", {}, title), body, fault,
-      h("div", { class: "answers" }, cancel, buttons));
-    const dialog = h("dialog", { class: wide ? "wide" : "", "aria-label": title, oncancel: (event) => { event.preventDefault(); end(null); } }, form);
-    document.body.append(dialog);
-    dialog.showModal();
-    // A second press of Enter must not confirm a destructive action.
-    (form.querySelector("[autofocus], input, textarea, select, [type=submit]:not(.danger)") ?? cancel).focus();
-  });
-}
-
 let notes;
-/** Show a temporary notification. The optional `action` is [text, function]. */
+/** Show a notification. One with an `action` stays until the user closes it, or until the action's
+ * function returns something other than false.
+ * @param {string} text
+ * @param {[string, () => unknown] | null | false} action */
 export function note(text, action = null, kind = "") {
   notes ??= document.body.appendChild(h("div", { class: "notes", role: "status" }));
   const one = h("div", { class: `note ${kind}` }, h("span", {}, text),
-    action && button(action[0], () => { one.remove(); action[1](); }, "link"),
+    action && button(action[0], () => action[1]() === false || one.remove(), "link"),
     iconButton("close", t("Close"), () => one.remove()));
   notes.append(one);
-  setTimeout(() => one.remove(), action ? 15000 : kind ? 10000 : 5000);
+  notes.scrollTop = notes.scrollHeight;
+  if (!action) setTimeout(() => one.remove(), kind ? 10000 : 5000);
 }
 
 /** Copy text to the clipboard. Without HTTPS, browsers offer only the legacy execCommand API. */

@@ -1,28 +1,24 @@
 // Operations on all keys with a prefix: export, copy, rename and delete. Deleting a single key and
 // undoing a deletion are here too.
 
-import { call, pages, read, timeToLive } from "./api.js";
-import { bytesOf, endOf, show, textOf, toBase64 } from "./bytes.js";
-import { ask, attempt, h, labelled, note } from "./dom.js";
+import { Conflict } from "./action.js";
+import { pages, read, timeToLive } from "./api.js";
+import { endOf, show, textOf } from "./bytes.js";
+import { ask, startAction, warning } from "./dialogs.js";
+import { h, note } from "./dom.js";
+import { saveFile } from "./downloads.js";
 import { endLine, headerLine, keyLine, leaseLine } from "./dump_format.js";
+import { keyField } from "./fields.js";
 import { keyCount, withProgress } from "./jobs.js";
+import { deleteSteps } from "./key_writes.js";
 import { may } from "./permissions.js";
 import { confirmPlan, overwriteField, planWrites, runPlan } from "./plans.js";
 import { t } from "./words.js";
 
 const PAGE_KEYS = 500;
-const DELETE_TIMEOUT_MS = 120000;
 
-/** Return the key name in an input as bytes. If the name still starts with `original` as displayed,
- * that part keeps its bytes, even if they are binary. */
-export function nameIn(input, original = "") {
-  const shown = show(original);
-  const name = input.value.startsWith(shown) ? original + bytesOf(input.value.slice(shown.length)) : bytesOf(input.value);
-  if (!name) throw new Error(t("Enter a key name."));
-  return name;
-}
-
-/** Call `take(kvs)` with each page of a range, read at one revision (0 for the current one). Returns that revision. */
+/** Call `take(kvs)` with each page of a range, read at one revision (0 for the current one). Returns that
+ * revision. Throws unless the pages have as many keys as the range. */
 function readPages(key, end, revision, take) {
   return withProgress(t("Reading keys"), async (job) => {
     const all = await read(key, end, { count_only: true, revision });
@@ -33,6 +29,7 @@ function readPages(key, end, revision, take) {
       await take(kvs);
       job.progress((done += kvs.length), all.count);
     }
+    if (done !== all.count) throw new Error(t("The server returned {done} of {all}.", { done: done.toLocaleString(), all: keyCount(all.count) }));
     return revision;
   });
 }
@@ -52,28 +49,29 @@ export async function exportFolder(prefix) {
     parts.push(...(await Promise.all(fresh.map(async (lease) => leaseLine(lease, await timeToLive(lease))))), ...kvs.map(keyLine));
     fresh.forEach((lease) => leases.add(lease));
     total += kvs.length;
+  }).catch((error) => {
+    throw error.name === "AbortError" ? error : new Error(`${t("No file was saved.")} ${error.message}`, { cause: error });
   });
   const name = (textOf(prefix) ?? "").match(/[\p{L}\p{N}]+/gu)?.join("-").slice(0, 80) ?? "keys";
-  const link = h("a", { href: URL.createObjectURL(new Blob([headerLine(revision), ...parts, endLine()])), download: `${name}-at-${revision}.jsonl` });
-  link.click();
-  URL.revokeObjectURL(link.href);
+  saveFile(new Blob([headerLine(revision), ...parts, endLine()]), `${name}-at-${revision}.jsonl`);
   note(t("{number} exported.", { number: keyCount(total) }), null, "good");
 }
 
 /** Ask for a new prefix, then copy the keys to it. Unless `isCopy`, each original is deleted with its write. */
 export async function copyOrRenameFolder(prefix, isCopy) {
-  const name = h("input", { type: "text", value: show(prefix), autocomplete: "off", spellcheck: "false", autofocus: true });
-  const overwrite = overwriteField();
-  const target = () => {
-    const typed = nameIn(name, prefix);
+  const target = ({ typed, existing }) => {
     const to = prefix.endsWith("/") && !typed.endsWith("/") ? `${typed}/` : typed;
     if (to.startsWith(prefix) || prefix.startsWith(to)) throw new Error(t("The old and the new prefix overlap. Choose another prefix, or go through a temporary prefix in two steps."));
     if (!may.read(to, endOf(to)) || !may.write(to, endOf(to))) throw new Error(t("Your user needs read and write permission for the new prefix."));
-    return to;
+    return { to, overwrites: existing === "replace" };
   };
-  const body = h("div", {}, h("p", {}, h("code", {}, show(prefix))), labelled(t("New prefix"), name), overwrite.element);
-  const to = await ask(isCopy ? t("Copy all keys with this prefix") : t("Rename all keys with this prefix"), body, [[t("Preview changes"), "primary", target]]);
-  if (to) await transfer(prefix, to, { isCopy, overwrites: overwrite.isChosen() });
+  const chosen = await ask({
+    title: isCopy ? t("Copy all keys with this prefix") : t("Rename all keys with this prefix"),
+    body: h("p", {}, h("code", {}, show(prefix))),
+    fields: { typed: keyField(t("New prefix"), prefix), existing: overwriteField() },
+    answers: [{ text: t("Preview changes"), kind: "primary", value: target }],
+  });
+  if (chosen) await transfer(prefix, chosen.to, { isCopy, overwrites: chosen.overwrites });
 }
 
 async function transfer(from, to, options) {
@@ -90,44 +88,43 @@ async function transfer(from, to, options) {
     if (left?.count) report.remarks.push(t("The old prefix {from} still has {number}.", { ...names, number: keyCount(left.count) }));
   }
   const number = keyCount(report.written);
-  report.show(isCopy ? t("{number} copied.", { number }) : t("{number} renamed.", { number }), () => attempt(() => transfer(from, to, options)));
-}
-
-/** Delete a range in one transaction. With a `revision`, nothing is deleted if a key was written after it. */
-async function deleteRange(key, end, revision) {
-  const range = { key: toBase64(key), range_end: toBase64(end) };
-  const compare = revision ? [{ ...range, target: "MOD", result: "LESS", mod_revision: revision + 1n }] : [];
-  const { succeeded, responses, header } = await call("v3/kv/txn", { compare, success: [{ request_delete_range: range }] }, { timeoutMs: DELETE_TIMEOUT_MS });
-  return succeeded && { deleted: Number(responses[0].response_delete_range.deleted ?? 0), before: BigInt(header.revision) - 1n };
+  await report.show(isCopy ? t("{number} copied.", { number }) : t("{number} renamed.", { number }), () => transfer(from, to, options));
 }
 
 /** Delete a key, or a range if `end` is given, after a confirmation. Resolves to true if it was deleted. */
 export async function confirmDeletion(key, end = "", isChanged = false) {
   const seen = await read(key, end, { count_only: true });
+  if (!seen.count) {
+    note(t("There is nothing to delete: {key} no longer exists.", { key: show(key) }));
+    return false;
+  }
   const number = keyCount(seen.count);
-  const body = h("div", { class: "plan" },
+  const body = [
     h("p", {}, end ? t("Every key with this prefix will be deleted from the whole cluster:") : t("This key will be deleted from the whole cluster:"), " ", h("code", {}, show(key))),
-    isChanged && h("p", { class: "notice" }, t("Nothing was deleted, because another client wrote here after the dialog opened. If you confirm again, that client's changes are deleted too.")));
+    isChanged && warning(t("Nothing was deleted, because another client wrote here after the dialog opened. If you confirm again, that client's changes are deleted too.")),
+  ];
+  const report = ({ deleted, before }) =>
+    note(`${show(key)}: ${t("{number} deleted.", { number: keyCount(deleted) })}`, before > 0n && undoAction(key, end, before));
   // The second confirmation is unconditional. Otherwise, keys that change constantly could never be deleted.
-  const gone = await ask(t("Delete {number}?", { number }), body, [
-    [t("Delete {number}", { number }), "danger", async () => (await deleteRange(key, end, isChanged ? 0n : seen.revision)) || "changed"],
-  ]);
-  if (gone === "changed") return confirmDeletion(key, end, true);
-  if (gone) note(t("{number} deleted.", { number: keyCount(gone.deleted) }), gone.deleted > 0 && undoAction(key, end, gone.before));
-  return Boolean(gone);
+  const action = async () => ({ ...(await deleteSteps(key, end, seen, isChanged)), report });
+  const answers = [{ text: t("Delete {number}", { number }), kind: "danger", action }];
+  const outcome = await ask({ title: t("Delete {number}?", { number }), body, answers, closesOnConflict: true });
+  return outcome instanceof Conflict ? confirmDeletion(key, end, true) : Boolean(outcome);
 }
 
-/** Return the notification action that restores a range as it was at `revision`. */
+/** Return the notification action that restores a range as it was at `revision`. It is offered again until it has finished. */
 function undoAction(key, end, revision) {
   let kvs; // kept for a retry, because the revision may be compacted by then
+  const offer = (error) => note(`${show(key)}: ${error.message}`, [t("Try again"), () => startAction(undo)], "bad");
   const undo = async () => {
     try {
       kvs ??= await readAll(key, end, revision);
       const report = await runPlan(await planWrites(kvs), t("Restoring keys"));
-      report.show(t("{number} restored.", { number: keyCount(report.written) }), undo);
+      const isRetried = await report.show(t("{number} restored.", { number: keyCount(report.written) }), undo);
+      if (report.error && !isRetried) offer(report.error);
     } catch (error) {
-      note(error.message, [t("Try again"), undo], "bad");
+      offer(error);
     }
   };
-  return [t("Undo"), undo];
+  return [t("Undo"), () => startAction(undo)];
 }

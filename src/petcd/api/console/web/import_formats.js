@@ -15,7 +15,10 @@ const KV_FIELDS = ["key", "value", "lease", "create_revision", "mod_revision", "
 
 const isObject = (value) => value !== null && typeof value === "object" && !Array.isArray(value);
 const isResponse = ({ header, kvs }) => Array.isArray(kvs) || (isObject(header) && ("revision" in header || "cluster_id" in header));
-const isDumpLine = (fields) => "key" in fields || "key_base64" in fields || ("dump" in fields && "api" in fields) || ("lease" in fields && "granted" in fields);
+const hasPart = (fields, name) => name in fields || `${name}_base64` in fields;
+/** An object of keys and values can have a key named "key" or "dump" too, so one such field does not make a line of a dump. */
+const isDumpLine = (fields) => (hasPart(fields, "key") && hasPart(fields, "value")) || (Number.isInteger(fields.dump) && Number.isInteger(fields.api))
+  || ("lease" in fields && "granted" in fields && "remaining" in fields);
 
 /** Parse a file's bytes. Returns {pairs, ttls, warnings}, where `pairs` are {key, value, lease} and
  * `ttls` maps lease IDs to TTLs. Throws an Error that names the first invalid line. */

@@ -1,6 +1,7 @@
 // Shows the progress of an operation on many keys, and reports every key that was not written.
 
 import { show } from "./bytes.js";
+import { ask, showModal } from "./dialogs.js";
 import { button, fill, h, note } from "./dom.js";
 import { count, t } from "./words.js";
 
@@ -8,34 +9,28 @@ const KEYS_LISTED = 200;
 
 export const keyCount = (number) => count(number, "{n} key", "{n} keys");
 
-/** Show a modal dialog that only its buttons close. Escape calls `oncancel`. */
-function showDialog(title, body, buttons, oncancel) {
-  const dialog = h("dialog", { class: "job", "aria-label": title, oncancel: (event) => { event.preventDefault(); oncancel(); } },
-    h("h2", {}, title), body, h("div", { class: "answers" }, buttons));
-  document.body.append(dialog);
-  dialog.showModal();
-  return () => {
-    dialog.close();
-    dialog.remove();
-  };
-}
+/** Render a summary that expands to a list of keys. */
+export const keyList = (summary, keys) =>
+  h("details", { open: keys.length <= 5 }, h("summary", {}, summary),
+    h("ul", { class: "names" }, keys.slice(0, KEYS_LISTED).map((key) => h("li", {}, h("code", {}, show(key)))),
+      keys.length > KEYS_LISTED && h("li", {}, t("and {n} more", { n: (keys.length - KEYS_LISTED).toLocaleString() }))));
 
 /** Run `work(job)` behind a progress dialog, and return its result. `job.progress(done, all)` updates
- * the dialog, and throws an AbortError if the user has pressed Stop. */
+ * the dialog, and throws an AbortError if the user has pressed Stop, which also aborts `job.signal`. */
 export async function withProgress(title, work) {
   const stopping = new AbortController();
   const stop = () => stopping.abort(new DOMException(t("The operation was stopped."), "AbortError"));
   const [bar, status] = [h("progress", { "aria-label": title }), h("p", { class: "quiet", role: "status" })];
-  const close = showDialog(title, [bar, status], button(t("Stop"), stop), stop);
+  const { close } = showModal(title, [bar, status, h("div", { class: "answers" }, button(t("Stop"), stop))], { kind: "job", onescape: stop });
   const warn = (event) => event.preventDefault();
-  const progress = (done, all) => {
+  const progress = (done, all, format = null) => {
     stopping.signal.throwIfAborted();
     Object.assign(bar, { max: all || 1, value: done });
-    fill(status, t("{written} of {all}", { written: done.toLocaleString(), all: keyCount(all) }));
+    fill(status, t("{written} of {all}", { written: format?.(done) ?? done.toLocaleString(), all: (format ?? keyCount)(all) }));
   };
   addEventListener("beforeunload", warn);
   try {
-    return await work({ progress });
+    return await work({ progress, signal: stopping.signal });
   } finally {
     removeEventListener("beforeunload", warn);
     close();
@@ -72,21 +67,23 @@ export class Report {
 
   /** Render the skipped keys, grouped by reason. */
   details() {
-    return [...this.#skipped].map(([reason, keys]) =>
-      h("details", { open: keys.length <= 5 }, h("summary", {}, REASONS[reason](keyCount(keys.length))),
-        h("ul", { class: "names" }, keys.slice(0, KEYS_LISTED).map((key) => h("li", {}, h("code", {}, show(key)))),
-          keys.length > KEYS_LISTED && h("li", {}, t("and {n} more", { n: (keys.length - KEYS_LISTED).toLocaleString() })))));
+    return [...this.#skipped].map(([reason, keys]) => keyList(REASONS[reason](keyCount(keys.length)), keys));
   }
 
-  /** Show a notification if all keys were written, and otherwise a dialog. After an error, the dialog offers `retry`. */
-  show(summary, retry) {
+  /** Show a notification if all keys were written, and otherwise a dialog. After an error, the dialog
+   * offers `retry`. Resolves to whether the user chose it. */
+  async show(summary, retry) {
     const text = [summary, this.same > 0 && t("{number} already up to date.", { number: keyCount(this.same) })].filter(Boolean).join(" ");
-    if (!this.#skipped.size && !this.error && !this.remarks.length) return note(text, null, "good");
+    if (!this.#skipped.size && !this.error && !this.remarks.length) {
+      note(text, null, "good");
+      return false;
+    }
     const left = this.total - this.written - this.same - [...this.#skipped.values()].reduce((sum, keys) => sum + keys.length, 0);
     const body = [h("p", {}, text), this.details(), left > 0 && h("p", {}, t("{number} not processed.", { number: keyCount(left) })),
       this.remarks.map((remark) => h("p", {}, remark)), this.error && h("p", { class: "fault", role: "alert" }, this.error.message)];
-    const buttons = [button(t("Close"), () => close()), this.error && button(t("Continue"), () => { close(); retry(); }, "primary")];
-    const close = showDialog(this.error ? t("The operation did not finish") : t("Some keys need your attention"), body, buttons, () => close());
-    return null;
+    const answers = this.error ? [{ text: t("Continue"), kind: "primary", value: true }] : [];
+    if (!(await ask({ title: this.error ? t("The operation did not finish") : t("Some keys need your attention"), body, answers, cancelText: t("Close") }))) return false;
+    await retry();
+    return true;
   }
 }

@@ -2,21 +2,27 @@
 //
 //   base     the key-value pair that the edit started from; saving requires it to be unchanged
 //   latest   the latest known key-value pair in the cluster, or null if the key was deleted
-//   draft    the editor's content, stored in sessionStorage on every keystroke until it is saved
+//   draft    the editor's content, stored in drafts.js on every keystroke until it is saved
 //   lease    the lease of the version that the draft came from; a recreated key is attached to it
+//
+// The user can type or open another key while a request is pending. A dialog therefore works on an
+// edit, {key, value, base}, which is copied from the pane before the first request.
 
-import { get, read, timeToLive, write } from "./api.js";
+import { get, read, timeToLive } from "./api.js";
 import { isLeaseAlive } from "./batches.js";
-import { fromBase64, show, size, textOf, toBase64 } from "./bytes.js";
+import { show, size, textOf } from "./bytes.js";
+import { ask, startAction, warning } from "./dialogs.js";
 import { showDiff } from "./diff.js";
-import { ask, attempt, button, changeButton, fill, h, iconButton, note, select, toClipboard } from "./dom.js";
+import { attempt, button, changeButton, fill, h, iconButton, note, select, toClipboard } from "./dom.js";
+import { drafts } from "./drafts.js";
 import { confirmDeletion } from "./folders.js";
 import { FORMATS, diffText, formatFor, formatsOf, syntaxWarning, uncheckedWarning } from "./formats.js";
 import { highlighted } from "./highlight.js";
 import { showHistory } from "./history.js";
-import { largest, toJson } from "./integers.js";
+import { largest } from "./integers.js";
 import { prettyPrint } from "./json_text.js";
-import { copyOrRename, setTimeToLive } from "./key_actions.js";
+import { copyOrRename, keyName, setTimeToLive } from "./key_actions.js";
+import { KeyConflict, putSteps } from "./key_writes.js";
 import { endingNames, endingsLike } from "./line_endings.js";
 import { mode } from "./mode.js";
 import { may } from "./permissions.js";
@@ -50,6 +56,7 @@ export class KeyPane {
   /** Open a key. `tab` is "value" or "history". */
   async open(key, tab = "value") {
     Object.assign(this, { key, latest: null, base: null, draft: null, isReading: true, readAt: 0n, missed: null });
+    this.element.inert = true; // It still shows the previous key.
     let kv, revision;
     try {
       ({ kvs: [kv = null], revision } = await read(key));
@@ -61,6 +68,7 @@ export class KeyPane {
     if (this.missed?.kv.revision > revision) kv = this.missed.kind === "DELETE" ? null : this.missed.kv;
     Object.assign(this, { base: kv, latest: kv, draft: kv?.value ?? null, lease: kv?.lease ?? "0", expires: null, tab });
     await this.#findDraft(kv);
+    if (this.key !== key) return;
     this.format = this.#formatOfDraft();
     this.#draw();
     this.#fetchExpiry();
@@ -68,23 +76,25 @@ export class KeyPane {
 
   close() {
     this.key = null;
+    this.element.inert = false;
     this.historyShown?.abort();
     fill(this.element, h("div", { class: "empty" }, h("p", {}, t("Select a key to view its value."))));
   }
 
   /** Restore the draft from before the page was reloaded or another key was opened. */
   async #findDraft(kv) {
-    const saved = JSON.parse(sessionStorage.getItem(`draft ${toBase64(this.key)}`) ?? "null");
+    const { key } = this;
+    const saved = drafts.get(key);
     if (!saved) return;
-    Object.assign(this, { draft: fromBase64(saved.value), lease: kv?.lease ?? saved.lease ?? "0" });
-    const revision = BigInt(saved.revision);
+    const { value, revision, lease } = saved;
+    Object.assign(this, { draft: value, lease: kv?.lease ?? lease });
     if (revision === (kv?.revision ?? 0n)) return;
-    const before = revision ? await get(this.key, revision).catch(() => null) : null;
-    this.base = before ?? { key: this.key, value: "", lease: "0", version: 0n, created: 0n, revision };
+    const before = revision ? await get(key, revision).catch(() => null) : null;
+    if (this.key === key) this.base = before ?? { key, value: "", lease: "0", version: 0n, created: 0n, revision };
   }
 
-  #savedDraft() {
-    return toJson({ revision: this.base?.revision ?? 0n, value: toBase64(this.draft), lease: this.lease });
+  #shows(key) {
+    return this.key === key && !this.isReading;
   }
 
   /** An invalid draft may no longer look like JSON or YAML, so fall back on the stored value's format. */
@@ -94,13 +104,8 @@ export class KeyPane {
   }
 
   #keepDraft() {
-    const name = `draft ${toBase64(this.key)}`;
-    if (!this.isDirty) return sessionStorage.removeItem(name);
-    try {
-      sessionStorage.setItem(name, this.#savedDraft());
-    } catch {
-      // The draft exceeds the storage quota. It stays in the editor, and leaving the page prompts first.
-    }
+    if (this.isDirty) drafts.set(this.key, { value: this.draft, revision: this.base?.revision ?? 0n, lease: this.lease });
+    else drafts.remove(this.key);
   }
 
   /** Apply a watch event if it concerns this key. */
@@ -111,6 +116,7 @@ export class KeyPane {
       return;
     }
     const isClean = !this.isDirty;
+    this.readAt = kv.revision;
     this.latest = kind === "DELETE" ? null : kv;
     if (this.latest) this.lease = kv.lease;
     if (isClean && this.latest) {
@@ -139,6 +145,7 @@ export class KeyPane {
   // -- drawing --------------------------------------------------------------------------------------
 
   #draw() {
+    this.element.inert = false;
     this.historyShown?.abort();
     this.historyShown = new AbortController();
     const tabs = [["value", t("Value")], ["history", t("History")]].map(([name, text]) =>
@@ -148,7 +155,7 @@ export class KeyPane {
       this.#head(),
       this.notice,
       h("div", { class: "tabs", role: "tablist" }, tabs),
-      this.tab === "history" ? showHistory(this.key, this.latest, (kv) => this.#restore(kv), this.historyShown.signal)
+      this.tab === "history" ? showHistory(this.key, this.latest, (kv) => startAction(() => this.#restore(kv)), this.historyShown.signal)
         : this.draft === null ? this.#nothing() : this.#editor());
     this.#drawNotice();
     this.#showExpiry();
@@ -164,6 +171,7 @@ export class KeyPane {
   }
 
   #drawFault(error) {
+    this.element.inert = false;
     fill(this.element, this.#title(), h("div", { class: "empty" }, h("p", {}, error.message), button(t("Try again"), () => this.open(this.key), "primary")));
   }
 
@@ -179,8 +187,8 @@ export class KeyPane {
     const facts = kv && [
       [t("version"), kv.version], [t("mod revision"), kv.revision], [t("create revision"), kv.created], [t("size"), size(kv.value.length)],
     ].map(([name, value]) => h("span", {}, `${name} `, h("b", {}, value.toLocaleString())));
-    const act = (action) => () => attempt(() => action(kv, this));
-    const remove = async ({ key }) => (await confirmDeletion(key)) && this.leave();
+    const act = (action) => () => startAction(() => action(this.latest ?? kv, this));
+    const remove = async ({ key }) => (await confirmDeletion(key)) && this.key === key && this.leave();
     const isOwn = may.write(this.key);
     const actions = this.latest && [
       isOwn && changeButton(t("Set TTL"), act(setTimeToLive)), isOwn && changeButton(t("Rename"), act(copyOrRename(false))),
@@ -202,8 +210,8 @@ export class KeyPane {
       readonly: !format.write || !this.#isWritable, oninput: () => this.#typed(), onkeydown: (event) => this.#key(event), value: text,
     });
     this.fault = h("span", { class: "fault", role: "status" });
-    this.save = changeButton(t("Save…"), () => attempt(() => this.#save()), "primary", { title: "Ctrl S", hidden: !may.write(this.key) });
-    this.discard = button(t("Discard"), () => this.#discard());
+    this.save = changeButton(t("Save…"), () => startAction(() => this.#save()), "primary", { title: "Ctrl S", hidden: !may.write(this.key) });
+    this.discard = button(t("Discard"), () => this.#discard(this.key));
     const choose = (name) => { this.format = name; this.#draw(); };
     const indent = () => {
       if (FORMATS.json.check(this.input.value)) return;
@@ -224,7 +232,7 @@ export class KeyPane {
   #key(event) {
     if ((event.ctrlKey || event.metaKey) && event.key === "s") {
       event.preventDefault();
-      if (!this.save.disabled && this.#isWritable) attempt(() => this.#save());
+      if (!this.save.disabled && this.#isWritable) startAction(() => this.#save());
     }
   }
 
@@ -259,7 +267,7 @@ export class KeyPane {
       ? t("Another client changed this key at revision {revision}. Your edits are preserved.", { revision: this.latest.revision })
       : t("This key has been deleted. Saving will recreate it.");
     if (!this.latest) this.base = null;
-    fill(this.notice, h("span", {}, text), this.latest && button(t("Compare"), () => this.#resolveConflict(), "link"));
+    fill(this.notice, h("span", {}, text), this.latest && button(t("Compare"), () => startAction(() => this.#resolveConflict(this.#edit(), this.latest)), "link"));
     if (this.save) this.#showState();
   }
 
@@ -282,84 +290,112 @@ export class KeyPane {
 
   // -- writing --------------------------------------------------------------------------------------
 
+  #edit() {
+    return { key: this.key, value: this.draft, base: this.base };
+  }
+
   async #save() {
-    const { base, draft } = this;
+    const edit = this.#edit();
+    const { key, value, base } = edit;
     const lease = base ? "0" : this.lease;
     // Switching to the text or hex view does not turn off validation.
-    const format = FORMATS[this.format].syntax && FORMATS[this.format].write ? this.format : formatFor(this.key, base?.value ?? draft);
-    const invalid = await syntaxWarning(format, draft);
+    const format = FORMATS[this.format].syntax && FORMATS[this.format].write ? this.format : formatFor(key, base?.value ?? value);
+    const invalid = await syntaxWarning(format, value);
     const isExpired = lease !== "0" && !(await isLeaseAlive(lease));
     const warnings = [invalid, isExpired && t("This key had a lease, which has expired. If you recreate the key, it will never expire, and a lock would be held forever.")].filter(Boolean);
-    const body = h("div", { class: "plan" }, warnings.map((warning) => h("p", { class: "notice", role: "alert" }, warning)),
+    const body = [keyName(key), warnings.map(warning),
       lease !== "0" && !isExpired && h("p", {}, t("The new key has the same lease, and is deleted when that lease expires.")),
-      showDiff(base && diffText(base.value), diffText(draft)));
-    const verb = isExpired ? t("Create without a lease") : invalid ? t("Write anyway") : t("Write");
-    const answer = [verb, warnings.length ? "danger" : "primary", () => this.#write(base, isExpired ? "0" : lease)];
-    const isDone = await ask(base ? t("Write this change?") : t("Create this key?"), body, [answer], { wide: true });
-    if (isDone === "changed") await this.#resolveConflict();
+      showDiff(base && diffText(base.value), diffText(value))];
+    const text = isExpired ? t("Create without a lease") : invalid ? t("Write anyway") : t("Write");
+    const action = () => this.#writeSteps(base ? edit : { ...edit, lease: isExpired ? "0" : lease });
+    const title = base ? t("Write this change?") : t("Create this key?");
+    const outcome = await ask({ title, body, answers: [{ text, kind: warnings.length ? "danger" : "primary", action }], wide: true, closesOnConflict: true });
+    if (outcome instanceof KeyConflict) await this.#handleConflict(edit, outcome);
   }
 
-  /** Save the draft if the key still matches `base`. `lease` applies only to a new key. Returns "changed" on a conflict. */
-  async #write(base, lease = "0") {
-    const value = this.draft;
-    const outcome = await write(this.key, value, { revision: base?.revision ?? 0n, lease, keepLease: Boolean(base) });
-    // If the stored value equals the draft, an earlier attempt succeeded and its response was lost.
-    const isThere = outcome.written || outcome.there?.value === value;
-    if (!isThere) {
-      this.latest = outcome.there;
-      return "changed";
+  async #writeSteps(write) {
+    const report = (kv) => {
+      this.written(kv, write.base);
+      note(t("Saved at revision {revision}.", { revision: kv.revision }), null, "good");
+    };
+    return { ...(await putSteps(write)), report };
+  }
+
+  /** Show that the console has replaced `before` with `kv`. Whatever was typed since remains a draft. */
+  written(kv, before) {
+    const draft = this.#shows(kv.key) ? { value: this.draft, revision: this.base?.revision ?? 0n } : drafts.get(kv.key);
+    this.take({ kind: "PUT", kv });
+    if (draft?.value === kv.value || draft?.revision === (before?.revision ?? 0n)) this.#rebase(kv);
+  }
+
+  /** Let the draft of a key continue from `kv`, so that saving it replaces that version. */
+  #rebase(kv) {
+    if (!this.#shows(kv.key)) {
+      const draft = drafts.get(kv.key);
+      return draft && (draft.value === kv.value ? drafts.remove(kv.key) : drafts.set(kv.key, { ...draft, revision: kv.revision }));
     }
-    await this.#written();
-    return "written";
-  }
-
-  async #written() {
-    sessionStorage.removeItem(`draft ${toBase64(this.key)}`);
-    const kv = await get(this.key);
-    Object.assign(this, { base: kv, latest: kv, draft: kv?.value ?? null, lease: kv?.lease ?? "0", expires: null });
+    this.base = kv;
+    if (!this.isDirty && this.latest) Object.assign(this, { base: this.latest, draft: this.latest.value });
+    this.expires = null;
+    this.#keepDraft();
     this.#draw();
     this.#fetchExpiry();
-    note(t("Saved at revision {revision}.", { revision: kv?.revision ?? "?" }), null, "good");
   }
 
-  /** Resolve a conflict: show both changes and let the user choose. */
-  async #resolveConflict() {
-    this.#drawNotice();
-    const theirs = this.latest;
-    if (!theirs) return;
-    const body = h("div", {},
-      h("h3", {}, t("Changes by the other client")), showDiff(diffText(this.base?.value ?? ""), diffText(theirs.value)),
-      h("h3", {}, t("Your version compared with the current value")), showDiff(diffText(theirs.value), diffText(this.draft)));
-    const choice = await ask(t("Another client changed this key"), body, [
-      [t("Discard my changes"), "", "theirs"],
-      [t("Overwrite"), "danger", () => this.#write(theirs)],
-      [t("Continue editing"), "primary", "edit"],
-    ], { wide: true });
-    if (choice === "changed") return this.#resolveConflict();
-    if (choice === "theirs") return this.#discard();
-    if (choice === "edit") this.base = theirs;
-    if (choice === "edit") this.#keepDraft();
-    if (choice === "edit") this.#draw();
+  async #handleConflict(edit, { current, revision }) {
+    this.take(current ? { kind: "PUT", kv: current } : { kind: "DELETE", kv: { key: edit.key, revision } });
+    if (!current) return note(t("Nothing was written, because another client has deleted this key. Your edits are preserved."), null, "bad");
+    if (current.value !== edit.value) return this.#resolveConflict(edit, current);
+    this.#rebase(current);
+    note(t("Nothing was written, because the key already has this value."), null, "good");
   }
 
-  #discard() {
-    const { key } = this;
-    const saved = this.#savedDraft();
-    const undo = () => {
-      sessionStorage.setItem(`draft ${toBase64(key)}`, saved);
+  /** Resolve a conflict with the version `theirs`: show both changes and let the user choose. */
+  async #resolveConflict(edit, theirs) {
+    const body = h("div", {}, keyName(edit.key),
+      h("h3", {}, t("Changes by the other client")), showDiff(diffText(edit.base?.value ?? ""), diffText(theirs.value)),
+      h("h3", {}, t("Your version compared with the current value")), showDiff(diffText(theirs.value), diffText(edit.value)));
+    const answers = [
+      { text: t("Discard my changes"), value: "discard" },
+      { text: t("Overwrite"), kind: "danger", action: () => this.#writeSteps({ ...edit, base: theirs }) },
+      { text: t("Continue editing"), kind: "primary", value: "edit" },
+    ];
+    const choice = await ask({ title: t("Another client changed this key"), body, answers, wide: true, closesOnConflict: true });
+    if (choice instanceof KeyConflict) await this.#handleConflict(edit, choice);
+    else if (choice === "discard") this.#discard(edit.key);
+    else if (choice === "edit") this.#rebase(theirs);
+  }
+
+  #discard(key) {
+    if (this.#shows(key)) this.#keepDraft();
+    const saved = drafts.get(key);
+    const undo = async () => {
+      if (!(await mayReplaceDraft(key, saved.value))) return;
+      drafts.set(key, saved);
       if (this.key === key) this.open(key);
       else this.go(key); // the user has opened another key
     };
-    Object.assign(this, { base: this.latest, draft: this.latest?.value ?? null });
-    this.#keepDraft();
-    this.#draw();
-    note(t("Changes discarded."), [t("Undo"), undo]);
+    drafts.remove(key);
+    if (this.#shows(key)) {
+      Object.assign(this, { base: this.latest, draft: this.latest?.value ?? null });
+      this.#draw();
+    }
+    note(t("Changes to {key} discarded.", { key: show(key) }), saved && [t("Undo"), () => startAction(undo)]);
   }
 
   /** Load an older version into the editor. It is saved like any other edit. */
-  #restore({ value, lease }) {
-    Object.assign(this, { draft: value, lease: this.latest?.lease ?? lease, tab: "value", format: formatFor(this.key, value) });
+  async #restore({ key, value, lease }) {
+    if (!(await mayReplaceDraft(key, value)) || !this.#shows(key)) return;
+    Object.assign(this, { draft: value, lease: this.latest?.lease ?? lease, tab: "value", format: formatFor(key, value) });
     this.#keepDraft();
     this.#draw();
   }
+}
+
+/** Resolve to whether `value` may replace the unsaved edits of a key. */
+async function mayReplaceDraft(key, value) {
+  const draft = drafts.get(key);
+  if (!draft || draft.value === value) return true;
+  const body = [keyName(key), warning(t("This key has unsaved edits, which would be lost.")), showDiff(diffText(draft.value), diffText(value))];
+  return ask({ title: t("Replace your unsaved edits?"), body, answers: [{ text: t("Replace"), kind: "danger", value: true }], wide: true });
 }

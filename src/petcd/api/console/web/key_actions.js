@@ -1,55 +1,60 @@
 // Dialogs for a single key: create, rename, copy and set a TTL.
 
-import { grant, rename, write } from "./api.js";
-import { bytesOf, show, textOf } from "./bytes.js";
-import { ask, h, labelled } from "./dom.js";
-import { nameIn } from "./folders.js";
+import { show } from "./bytes.js";
+import { ask, warning } from "./dialogs.js";
+import { h } from "./dom.js";
+import { drafts } from "./drafts.js";
+import { keyField, ttlField, valueField } from "./fields.js";
 import { formatFor, syntaxWarning } from "./formats.js";
+import { moveSteps, putSteps } from "./key_writes.js";
 import { t } from "./words.js";
 
-const SECONDS = { type: "number", min: 0, step: 1, inputmode: "numeric", placeholder: t("no expiry") };
-
-const leaseFor = async (input) => (Number(input.value) > 0 ? grant(Number(input.value)) : "0");
+export const keyName = (key) => h("p", {}, h("code", {}, show(key)));
 
 export async function createKey(start, go) {
-  const key = h("input", { type: "text", value: textOf(start) ?? "", autocomplete: "off", spellcheck: "false", autofocus: true });
-  const value = h("textarea", { rows: 6, spellcheck: "false" });
-  const seconds = h("input", SECONDS);
-  const body = h("div", {}, labelled(t("Key"), key), labelled(t("Value"), value), labelled(t("TTL in seconds"), seconds));
   let warnedOf = null;
-  const create = async () => {
-    const [name, bytes] = [nameIn(key), bytesOf(value.value)];
-    const warning = await syntaxWarning(formatFor(name, bytes), bytes);
-    if (warning && warnedOf !== bytes) {
-      warnedOf = bytes;
-      throw new Error(t("{warning}. Choose Create again to save it anyway.", { warning }));
+  const create = async ({ key, value, ttl }) => {
+    const invalid = await syntaxWarning(formatFor(key, value), value);
+    if (invalid && warnedOf !== value) {
+      warnedOf = value;
+      throw new Error(t("{warning}. Choose Create again to save it anyway.", { warning: invalid }));
     }
-    const { written } = await write(name, bytes, { revision: 0n, lease: await leaseFor(seconds) });
-    if (!written) throw new Error(t("This key already exists. Choose another name, or edit the existing key."));
-    go(name);
+    return { ...(await putSteps({ key, value, base: null, ttl })), report: () => go(key) };
   };
-  await ask(t("New key"), body, [[t("Create"), "primary", create]]);
+  const fields = { key: keyField(t("Key"), start), value: valueField(t("Value")), ttl: ttlField() };
+  await ask({ title: t("New key"), fields, answers: [{ text: t("Create"), kind: "primary", action: create }] });
 }
 
-export async function setTimeToLive(kv, pane) {
-  const seconds = h("input", SECONDS);
-  const change = async () => {
-    const { written } = await write(kv.key, kv.value, { revision: kv.revision, lease: await leaseFor(seconds) });
-    if (!written) throw new Error(t("Another client changed this key. Review the current value and try again."));
-    await pane.open(kv.key);
-  };
-  const hint = t("The key is deleted when the TTL expires. Leave the field empty for no expiry.");
-  await ask(t("Set TTL"), labelled(t("TTL in seconds"), seconds, hint), [[t("Set"), "primary", change]]);
+export async function setTimeToLive(base, pane) {
+  const { key, value } = base;
+  const change = async ({ ttl }) => ({ ...(await putSteps({ key, value, base, lease: "0", ttl })), report: (kv) => pane.written(kv, base) });
+  const fields = { ttl: ttlField(t("The key is deleted when the TTL expires. Leave the field empty for no expiry.")) };
+  await ask({ title: t("Set TTL"), body: keyName(key), fields, answers: [{ text: t("Set"), kind: "primary", action: change }] });
 }
 
-export const copyOrRename = (isCopy) => async (kv, pane) => {
-  const name = h("input", { type: "text", value: show(kv.key), autocomplete: "off", spellcheck: "false", autofocus: true });
-  const change = async () => {
-    const to = nameIn(name, kv.key);
-    if (!(await rename(kv, to, isCopy))) throw new Error(t("A key with that name already exists, or another client changed this key."));
-    pane.go(to);
-  };
-  const title = isCopy ? t("Copy this key") : t("Rename this key");
-  const hint = kv.lease === "0" ? "" : t("The new key has the same lease, and is deleted when that lease expires.");
-  await ask(title, labelled(t("New name"), name, hint), [[isCopy ? t("Copy") : t("Rename"), "primary", change]]);
+export const copyOrRename = (isCopy) => async (source, pane) => {
+  const draft = drafts.get(source.key);
+  const answer = (text, kind, keepsDraft) => ({
+    text,
+    kind,
+    action: async ({ key }) => ({
+      ...(await moveSteps(source, key, isCopy)),
+      report({ revision }) {
+        if (!isCopy) drafts.remove(source.key);
+        if (keepsDraft) drafts.set(key, draft.revision === source.revision ? { ...draft, revision } : draft);
+        pane.go(key);
+      },
+    }),
+  });
+  const answers = isCopy || !draft ? [answer(isCopy ? t("Copy") : t("Rename"), "primary", false)]
+    : [answer(t("Rename and discard my edits"), "", false), answer(t("Rename and keep my edits"), "primary", true)];
+  const unsaved = isCopy ? t("The copy gets the saved value. Your unsaved edits stay with the original key.")
+    : t("This key has unsaved edits. The new key gets the saved value. Keep the edits in the editor, or discard them?");
+  const hint = source.lease === "0" ? "" : t("The new key has the same lease, and is deleted when that lease expires.");
+  await ask({
+    title: isCopy ? t("Copy this key") : t("Rename this key"),
+    body: [keyName(source.key), draft && warning(unsaved)],
+    fields: { key: keyField(t("New name"), source.key, hint) },
+    answers,
+  });
 };

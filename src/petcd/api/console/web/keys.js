@@ -3,6 +3,7 @@
 import { readable, search } from "./api.js";
 import { bytesOf, endOf, fromPath, show, textOf, toPath } from "./bytes.js";
 import { findDeletions } from "./deletions.js";
+import { startAction } from "./dialogs.js";
 import { attempt, button, changeButton, fill, h, icon, iconButton, select } from "./dom.js";
 import { confirmDeletion, copyOrRenameFolder, exportFolder } from "./folders.js";
 import { KeyPane } from "./key.js";
@@ -39,7 +40,7 @@ export class KeysPage {
     this.scope = select([["names", t("in keys")], ["start", t("by prefix")], ["values", t("in values")], ["deleted", t("deleted keys")]], "names", () => this.#search(), { "aria-label": t("Search scope") });
     this.statusLine = h("div", { class: "told quiet", role: "status" });
     this.folderBar = h("div", { class: "folder", role: "group", "aria-label": t("Folder"), hidden: true });
-    const add = iconButton("add", t("New key"), () => attempt(() => createKey(this.#folder(), (key) => this.#go(key))), { class: "primary change" });
+    const add = iconButton("add", t("New key"), () => startAction(() => createKey(this.#folder(), (key) => this.#go(key))), { class: "primary change" });
     this.element = h("div", { class: "keys" },
       h("section", { class: "list", "aria-label": t("Keys") },
         h("div", { class: "bar" }, h("div", { class: "search" }, icon("search"), this.input, this.scope), add),
@@ -116,7 +117,7 @@ export class KeysPage {
     const isReadable = may.read(prefix, endOf(prefix));
     const isFolder = isReadable && prefix !== "";
     const isOwn = isFolder && may.write(prefix, endOf(prefix));
-    const act = (work) => () => attempt(work);
+    const act = (work) => () => startAction(work);
     const named = (label) => ({ title: label, "aria-label": label });
     fill(this.folderBar, h("code", { title: show(prefix) }, show(prefix) || t("All keys")), h("div", { class: "bar" },
       button(t("Export"), act(() => exportFolder(prefix)), "", { ...named(t("Export all keys with this prefix")), disabled: !isReadable }),

@@ -1,14 +1,16 @@
 // The leases page: each lease with its TTL and its keys.
 
 import { call, timeToLive } from "./api.js";
+import { isLeaseAlive } from "./batches.js";
 import { fromBase64, show, toPath } from "./bytes.js";
-import { ask, attempt, button, changeButton, fill, h } from "./dom.js";
+import { ask, startAction } from "./dialogs.js";
+import { attempt, button, changeButton, fill, h } from "./dom.js";
+import { Code } from "./errors.js";
 import { Listing } from "./listing.js";
 import { may } from "./permissions.js";
 import { count, duration, t } from "./words.js";
 
 const KEYS_SHOWN = 5;
-const PERMISSION_DENIED = 7;
 
 /** Format a lease ID in hexadecimal, as etcdctl does. */
 export const idOf = (lease) => BigInt(lease).toString(16);
@@ -20,13 +22,15 @@ function keyList(keys) {
 
 /** Return a button that revokes a lease and then calls `done`, or null if the user cannot delete the lease's keys. */
 export function revokeButton(text, ID, keys, done) {
-  return keys.every((key) => may.write(key)) ? changeButton(text, () => attempt(async () => (await revoke(ID)) && done()), "danger") : null;
+  return keys.every((key) => may.write(key)) ? changeButton(text, () => startAction(() => revoke(ID).finally(() => void done())), "danger") : null;
 }
 
 async function revoke(ID) {
   const keys = ((await timeToLive(ID, true)).keys ?? []).map(fromBase64).sort(); // keys may have been attached since the page was drawn
   const text = t("Revoking the lease deletes {number} and releases any lock that is held with the lease.", { number: count(keys.length, "{n} key", "{n} keys") });
-  return ask(t("Revoke this lease?"), h("div", {}, h("p", {}, text), h("div", { class: "affected" }, keyList(keys))), [[t("Revoke"), "danger", () => call("v3/lease/revoke", { ID })]]);
+  const action = () => ({ send: () => call("v3/lease/revoke", { ID }), check: async () => !(await isLeaseAlive(ID)) });
+  const body = [h("p", {}, text), h("div", { class: "affected" }, keyList(keys))];
+  return ask({ title: t("Revoke this lease?"), body, answers: [{ text: t("Revoke"), kind: "danger", action }] });
 }
 
 export class LeasesPage {
@@ -48,7 +52,7 @@ export class LeasesPage {
       this.list.element.hidden = false;
       fill(this.#status);
     } catch (error) {
-      const isDenied = error.code === PERMISSION_DENIED;
+      const isDenied = error.code === Code.PERMISSION_DENIED;
       this.list.element.hidden = true;
       fill(this.#status, isDenied ? t("To list the leases, you need read permission for every key that is attached to a lease.") : h("span", { class: "fault" }, error.message));
     }

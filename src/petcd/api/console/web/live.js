@@ -7,6 +7,7 @@
 
 import { lines, pair } from "./api.js";
 import { toBase64 } from "./bytes.js";
+import { cancelError, isKind } from "./errors.js";
 import { largest, smallest } from "./integers.js";
 
 const CHANGES_MAX = 3000; // per second, not counting the largest response
@@ -86,7 +87,7 @@ export class Live {
     if (!this.ranges.length) return this.#setState("none");
     const stop = (this.#stop = new AbortController());
     while (!stop.signal.aborted) {
-      const outcome = await this.#watch(stop.signal).catch((error) => (/permission denied/.test(error.message) ? "denied" : null));
+      const outcome = await this.#watch(stop.signal).catch((error) => (isKind(error, "denied") ? "denied" : null));
       if (stop.signal.aborted) return;
       if (outcome === "compacted") continue;
       this.#setState(outcome === "flood" ? "busy" : "off");
@@ -144,7 +145,7 @@ export class Live {
   }
 
   #canceled({ cancel_reason: reason = "", compact_revision: revision = 0 }) {
-    if (!BigInt(revision)) throw new Error(reason);
+    if (!BigInt(revision)) throw cancelError(reason);
     this.#skipping = "compacted";
     if (this.wantsHistory) this.#skipTo(this.revisions.map((seen) => largest([seen, BigInt(revision)])));
     return "compacted";

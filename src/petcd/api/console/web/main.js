@@ -1,9 +1,11 @@
 // The application shell: navigation, login and connection status. The URL fragment selects the page.
 
 import { call, hooks, session, useCertificate } from "./api.js";
-import { ask, attempt, button, fill, h, icon, iconButton, labelled, note } from "./dom.js";
+import { ask } from "./dialogs.js";
+import { attempt, button, fill, h, icon, iconButton, note } from "./dom.js";
 import { AuditPage } from "./audit.js";
 import { ClusterPage } from "./cluster.js";
+import { required, textField } from "./fields.js";
 import { health, whyUnavailable } from "./health.js";
 import { KeysPage } from "./keys.js";
 import { LeasesPage } from "./leases.js";
@@ -96,27 +98,29 @@ let lastUser = session.user; // whose data the pages hold, even after a canceled
 const hasHealth = new Promise((resolve) => health.listen(resolve));
 
 /** Prompt for a login. Concurrent requests share one dialog. */
-function needLogin(why) {
-  login ??= askForLogin(why).finally(() => (login = null));
+function needLogin() {
+  login ??= askForLogin().finally(() => (login = null));
   return login;
 }
 
-async function askForLogin(why) {
+async function askForLogin() {
   await hasHealth;
   if (health.isLoginImpossible) return false;
   const before = lastUser;
   const { certificate } = session;
   session.end();
-  const name = h("input", { type: "text", name: "username", autocomplete: "username", value: before, required: true });
-  const password = h("input", { type: "password", name: "password", autocomplete: "current-password" });
-  const text = before ? t("Your session has expired. Log in again; your input is preserved.") : t("This cluster requires authentication. Log in to continue.");
-  const enter = async () => {
-    const { token } = await call("v3/auth/authenticate", { name: name.value, password: password.value });
-    session.begin(name.value, token);
-    lastUser = name.value;
+  const fields = {
+    name: textField(t("User"), required(t("Enter a name.")), { name: "username", autocomplete: "username", value: before }),
+    password: textField(t("Password"), String, { type: "password", name: "password", autocomplete: "current-password" }),
   };
-  const body = h("div", {}, h("p", { class: "quiet", title: why }, text), labelled(t("User"), name), labelled(t("Password"), password));
-  const isIn = await ask(t("Log in"), body, [[t("Log in"), "primary", enter]]);
+  const text = before ? t("Your session has expired. Log in again; your input is preserved.") : t("This cluster requires authentication. Log in to continue.");
+  const enter = async ({ name, password }) => {
+    const { token } = await call("v3/auth/authenticate", { name, password }, { isBackground: true });
+    session.begin(name, token);
+    lastUser = name;
+  };
+  const body = h("p", { class: "quiet" }, text);
+  const isIn = await ask({ title: t("Log in"), body, fields, answers: [{ text: t("Log in"), kind: "primary", value: enter }] });
   isLoginCanceled = !isIn;
   if (isIn) health.refresh();
   if (isIn && before !== session.user) setTimeout(reloadForUser, 0, before || certificate);
@@ -125,9 +129,9 @@ async function askForLogin(why) {
 
 function showUser() {
   const leave = () => { session.end(); location.reload(); };
-  if (health.needsLogin) update(who, !health.isLoginImpossible && button(t("Log in"), () => needLogin(""), "primary"));
-  else if (session.certificate) update(who, [h("b", {}, session.certificate), " ", button(t("Log in"), () => needLogin(""), "link")]);
-  else update(who, session.user && [h("b", {}, session.user), " ", button(t("Log out"), leave, "link")]);
+  if (health.needsLogin) update(who, !health.isLoginImpossible && button(t("Log in"), () => needLogin(), "primary"));
+  else if (session.certificate) update(who, [h("b", { title: session.certificate }, session.certificate), " ", button(t("Log in"), () => needLogin(), "link")]);
+  else update(who, session.user && [h("b", { title: session.user }, session.user), " ", button(t("Log out"), leave, "link")]);
 }
 
 /** Reload after the user changed, so that the new user cannot see the previous user's data. */

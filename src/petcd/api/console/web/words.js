@@ -1,11 +1,13 @@
 // Translations. The English text is the lookup key, and `{name}` is a placeholder.
 
 import { CHINESE } from "./chinese.js";
+import { DIALOGS } from "./chinese_dialogs.js";
+import { ERRORS } from "./chinese_errors.js";
 import { preferences } from "./preferences.js";
 
 const saved = preferences.getItem("language");
 export const language = (saved ?? navigator.language).startsWith("zh") ? "zh" : "en";
-const words = language === "zh" ? CHINESE : {};
+const words = language === "zh" ? { ...CHINESE, ...DIALOGS, ...ERRORS } : {};
 document.documentElement.lang = language;
 
 export function t(text, values = {}) {
