@@ -85,7 +85,8 @@ class PeerFacts(Message):
 
     ``is_dialed`` is true if a connection that the member opened to the peer's URL works.
     ``is_one_way`` is true if that URL refuses connections while the peer's own connection works.
-    ``exit_fault`` is the `Fault` that the peer announced when it exited, with ``exit_error``.
+    ``exit_case`` is the `Fault` that the peer announced when it exited, with ``exit_error``, and
+    ``exit_fault`` is its kind. ``exit_denied_dir`` is its data directory, if it had no access.
     ``error`` says why the last probe of the peer has failed. ``last_stop`` is `SHUT_DOWN` or
     `CRASHED` if the peer has closed its streams and its port, and has not connected since.
     """
@@ -103,6 +104,8 @@ class PeerFacts(Message):
     exit_error: str = field(11, STRING)
     error: str = field(12, STRING)
     last_stop: str = field(14, STRING)
+    exit_case: str = field(15, STRING)
+    exit_denied_dir: str = field(16, STRING)
 
 
 class Setting(Message):
@@ -117,6 +120,8 @@ class StateFacts(Message):
 
     Until Raft runs, ``set_aside_for`` is the `Fault` for which this start replaces its data.
     ``has_users_or_leases`` also counts roles, but not what an initial root password creates.
+    ``fault`` is the `Fault` that ``reason`` describes. Only petcd 0.7.0 leaves it empty.
+    ``silent_urls`` are the --join URLs for which a bootstrap waits.
     """
 
     phase: str = field(1, STRING)
@@ -134,6 +139,8 @@ class StateFacts(Message):
     settings: list[Setting] = field(13, Setting, REPEATED)
     set_aside_for: str = field(14, STRING)
     has_users_or_leases: bool = field(15, BOOL)
+    fault: str = field(16, STRING)
+    silent_urls: list[str] = field(17, STRING, REPEATED)
 
 
 class Volume(Message):
@@ -190,7 +197,8 @@ class BackupDirectoryFacts(Message):
 class ConditionFacts(Message):
     """A warning of a member's log that still holds. ``severity`` may be `setup`. ``peer`` is the ID
     of another member that the warning is about, ``path`` is a file that it is about, and ``source``
-    is the address of a caller or of another cluster's member."""
+    is the address of a caller or of another cluster's member. ``is_denied`` is true if file
+    permissions are the cause."""
 
     code: str = field(1, STRING)
     severity: str = field(2, STRING)
@@ -200,6 +208,7 @@ class ConditionFacts(Message):
     peer: int = field(6, UINT64)
     path: str = field(7, STRING)
     source: str = field(8, STRING)
+    is_denied: bool = field(9, BOOL)
 
 
 class MemberFacts(Message):

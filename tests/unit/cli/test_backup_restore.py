@@ -228,6 +228,12 @@ def test_an_encrypted_backup_needs_its_key(tmp_path: Path) -> None:
         assert backup(*words, "--key-file", key)[::2] == (0, "")
 
 
+def test_a_verification_without_space_has_its_own_exit_code(files: list[Path], monkeypatch) -> None:
+    monkeypatch.setattr("shutil.disk_usage", lambda _: (1 << 30, (1 << 30) - 100, 100))
+    ran = backup("verify", "backups")
+    assert ran.code == 6 and "No space left on device" in ran.err, ran
+
+
 @pytest.mark.parametrize(
     ("words", "code", "message"),
     [

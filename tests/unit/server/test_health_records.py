@@ -8,11 +8,11 @@ from unittest.mock import patch
 
 import pytest
 
-from petcd.base.reasons import BACKUP_FILES_BAD
 from petcd.server.backup.verifier import is_inconclusive
 from petcd.server.health.client_certificates import IDLE_S_MAX, TRACKED_MAX, ClientCertificates
 from petcd.server.health.disks import Volumes, read_disks
 from petcd.server.health.unclean_starts import record_start, unclean_start_ages_s
+from petcd.storage.backup.hook import CommandFailure
 from petcd.tools.cluster_files.authority import Authority
 from petcd.tools.cluster_files.folder import ROLES
 
@@ -128,15 +128,16 @@ def test_only_valid_lines_of_the_last_day_count_as_crashes(tmp_path: Path) -> No
 @pytest.mark.parametrize(
     ("failure", "expected"),
     [
-        ("exit code 1: Error: No space left on device: 0 bytes needed", True),
-        ("exit code 1: Error: /tmp/a: Disk quota exceeded", True),
-        ("exit code -9", True),
-        ("killed after 3600s", True),
-        (f"exit code 1: No space left on device. a is corrupt. {BACKUP_FILES_BAD}", False),
-        ("exit code 1: Error: the directory has several histories", False),
+        (CommandFailure("exit code 6", "Error: No space left on device", 6), True),
+        (CommandFailure("exit code -9", "Timeline a: restored", -9), True),
+        (CommandFailure("killed after 3600s", "Timeline a: restored"), True),
+        (CommandFailure("exit code 1", "", 1), True),
+        (CommandFailure("exit code 1", "No space left on device. a is corrupt.", 1), False),
     ],
 )
-def test_a_lack_of_resources_is_no_verdict_on_a_backup(failure: str, expected: bool) -> None:
+def test_a_lack_of_resources_is_no_verdict_on_a_backup(
+    failure: CommandFailure, expected: bool
+) -> None:
     assert is_inconclusive(failure) == expected
 
 

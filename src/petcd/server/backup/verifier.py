@@ -4,7 +4,6 @@ The command runs as a separate process with low priority. In a thread, its resto
 with the event loop for the GIL, and its memory would count against the member's memory budget.
 """
 
-import errno
 import os
 import shutil
 import threading
@@ -13,11 +12,11 @@ from collections.abc import Callable
 from tempfile import TemporaryDirectory
 
 from petcd.base.own_python import python_command
-from petcd.base.reasons import BACKUP_FILES_BAD, SCRATCH_UNWRITABLE, STORAGE_FAILED
 from petcd.server.config.backup_flags import BackupConfig
 from petcd.server.observability.conditions import end_condition
 from petcd.server.observability.log import LogLines
-from petcd.storage.backup.hook import run_command
+from petcd.storage.backup.errors import NO_VERDICT_EXIT_CODE
+from petcd.storage.backup.hook import CommandFailure, run_command
 
 TIMEOUT_S = 3600.0
 # The first verification starts after at most this time, so that a member that restarts more often
@@ -28,23 +27,13 @@ RETRY_S = 30.0
 # While the verification fails, it runs at least this often, so that it notices a repair.
 FAILING_S_MAX = 3600.0
 INCOMPLETE = "cannot complete the backup verification"
-_NO_SCRATCH = "cannot use the scratch directory"
-# The command writes only to the scratch directory, so a write error is no fault of the backup.
-_OBSTACLES = (
-    *(_NO_SCRATCH, SCRATCH_UNWRITABLE, STORAGE_FAILED, "MemoryError"),
-    *map(os.strerror, (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.ENOMEM)),
-)
 
 
-def is_inconclusive(failure: str) -> bool:
+def is_inconclusive(failure: CommandFailure) -> bool:
     """Return whether a verification has lacked space, memory or time, and found no fault."""
-    if BACKUP_FILES_BAD in failure:
-        return False
-    # A killed command has no output, and neither has one whose output file is on the full disk.
-    result, _, output = failure.partition(": ")
-    if not output or result.startswith(("cannot run", "killed")):
-        return True
-    return any(obstacle in failure for obstacle in _OBSTACLES)
+    code = failure.exit_code
+    # A command whose output file is on the full disk has no output.
+    return code is None or code < 0 or code == NO_VERDICT_EXIT_CODE or not failure.detail
 
 
 class Verifier:
@@ -92,7 +81,7 @@ class Verifier:
                 if not self._closed.is_set():
                     self._report(timeline, failure)
 
-    def _verify(self) -> str | None:
+    def _verify(self) -> CommandFailure | None:
         """Return why the verification failed, or None if it succeeded."""
         try:
             # The member removes the scratch directory, because a killed command cannot.
@@ -101,11 +90,11 @@ class Verifier:
                 command = self._command(scratch)
                 return run_command(command, timeout_s=TIMEOUT_S, cancelled=self._closed)
         except OSError as error:
-            return f"{_NO_SCRATCH}: {error}"
+            return CommandFailure("cannot use the scratch directory", str(error))
 
-    def _report(self, timeline: str, failure: str | None) -> None:
+    def _report(self, timeline: str, failure: CommandFailure | None) -> None:
         if failure is not None and is_inconclusive(failure):
-            self._log.warn(INCOMPLETE, timeline=timeline, error=failure)
+            self._log.warn(INCOMPLETE, timeline=timeline, error=str(failure))
             return
         end_condition(self._log, INCOMPLETE)
         self.is_failing = failure is not None
@@ -113,7 +102,7 @@ class Verifier:
             self.verified_s = time.time()
             self._log.info("verified the backup", timeline=timeline)
         else:
-            self._log.error("backup verification failed", timeline=timeline, error=failure)
+            self._log.error("backup verification failed", timeline=timeline, error=str(failure))
 
     def _command(self, scratch: str) -> list[str]:
         config = self._config

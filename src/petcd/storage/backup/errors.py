@@ -1,6 +1,9 @@
 """The exceptions of the backup package. Their messages are written for users."""
 
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+NO_VERDICT_EXIT_CODE: Final = 6
+"""`petcd backup verify` has lacked space or memory. This is etcdctl's code for I/O errors."""
 
 
 class BackupError(Exception):
@@ -14,6 +17,10 @@ class CorruptFile(BackupError):
         super().__init__(f"{path} is corrupt: {why}")
         self.path = path
         self.why = why
+
+
+class ScratchUnwritable(BackupError):
+    """A replay cannot write its temporary files, which is no fault of the backup."""
 
 
 class KeyRejected(BackupError):

@@ -13,7 +13,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from petcd.base.go_text.redaction import redact_urls
 from petcd.base.process_trees import kill_tree
@@ -36,13 +36,30 @@ def parse_command(text: str) -> tuple[str, ...]:
         raise ValueError(f"cannot split the command into words: {str(error).lower()}") from None
 
 
+class CommandFailure(NamedTuple):
+    """Why a command has failed.
+
+    Attributes:
+        result: A few words, such as "exit code 1". They reveal nothing that the command printed.
+        detail: The end of the command's output, or the system's error.
+        exit_code: None unless the command has ended by itself. Negative for a signal.
+    """
+
+    result: str
+    detail: str = ""
+    exit_code: int | None = None
+
+    def __str__(self) -> str:
+        return f"{self.result}: {self.detail}" if self.detail else self.result
+
+
 def run_command(
     command: Sequence[str],
     *,
     timeout_s: float,
     cancelled: threading.Event,
     variables: Mapping[str, str] | None = None,
-) -> str | None:
+) -> CommandFailure | None:
     """Run a command. Return None if it succeeded, or else why it failed and the end of its output.
 
     The command and its children are killed after `timeout_s`, or once `cancelled` is set.
@@ -62,8 +79,10 @@ def run_command(
             output.seek(max(0, os.fstat(output.fileno()).st_size - _OUTPUT_BYTES))
             text = output.read(_OUTPUT_BYTES).decode(errors="replace").strip()
     except (OSError, ValueError) as error:
-        return f"cannot run {command[0]}: {getattr(error, 'strerror', None) or error}"
-    return f"{failure}: {text}" if failure and text else failure
+        return CommandFailure(
+            f"cannot run {command[0]}", str(getattr(error, "strerror", None) or error)
+        )
+    return None if failure is None else failure._replace(detail=text)
 
 
 def _inherited_variables() -> dict[str, str]:
@@ -79,16 +98,16 @@ def _inherited_variables() -> dict[str, str]:
 
 def _wait(
     process: subprocess.Popen[bytes], timeout_s: float, cancelled: threading.Event
-) -> str | None:
+) -> CommandFailure | None:
     until_s = time.monotonic() + timeout_s
     while not cancelled.is_set() and time.monotonic() < until_s:
         with suppress(subprocess.TimeoutExpired):
             code = process.wait(_POLL_S)
-            return f"exit code {code}" if code else None
+            return CommandFailure(f"exit code {code}", exit_code=code) if code else None
     kill_tree(process.pid)
     with suppress(subprocess.TimeoutExpired):
         process.wait(1.0)
-    return "canceled" if cancelled.is_set() else f"killed after {timeout_s:g}s"
+    return CommandFailure("canceled" if cancelled.is_set() else f"killed after {timeout_s:g}s")
 
 
 class Hook:
@@ -160,7 +179,7 @@ class Hook:
                 variables={"PETCD_BACKUP_NAME": "/".join(path.split(os.sep)[-2:])},
             )
             self.is_failing = failure is not None
-            self.result = (failure or self.result).partition(": ")[0]
+            self.result = self.result if failure is None else failure.result
         if failure is not None:
             self.failures += 1
             self._paths.append(path)

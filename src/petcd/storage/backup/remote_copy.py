@@ -20,7 +20,7 @@ from collections.abc import Callable
 from typing import Final
 
 from petcd.storage.backup.catalog import read_catalog
-from petcd.storage.backup.hook import run_command
+from petcd.storage.backup.hook import CommandFailure, run_command
 from petcd.storage.backup.names import OLDEST
 from petcd.wire.doctor import RemoteCopyFacts
 
@@ -106,8 +106,8 @@ class RemoteCopy:
         new = names - self._copied
         if new and (error := self._copy(new)):
             self._copied = set()
-            self._failure = error.partition(": ")[0]
-            self._report(error.replace(self._destination, ALIAS))
+            self._failure = error.result
+            self._report(str(error).replace(self._destination, ALIAS))
         else:
             self._copied = names
             self._current_s = began_s
@@ -126,7 +126,7 @@ class RemoteCopy:
             names |= {f"{timeline.name}/{file.name}{OLDEST}" for file in timeline.oldest}
         return names
 
-    def _copy(self, names: set[str]) -> str | None:
+    def _copy(self, names: set[str]) -> CommandFailure | None:
         """Return why rclone has failed. It has its own timeouts, and a snapshot can take hours."""
         variables = alias_variables(self._destination)
         if os.path.exists(CONFIG_FILE):
@@ -140,4 +140,4 @@ class RemoteCopy:
                     command, timeout_s=math.inf, cancelled=self._cancelled, variables=variables
                 )
         except OSError as error:
-            return f"cannot write a temporary file: {error.strerror}"
+            return CommandFailure("cannot write a temporary file", str(error.strerror))

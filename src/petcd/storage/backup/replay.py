@@ -17,7 +17,6 @@ from typing import Final
 import lmdb
 
 from petcd.base.buckets import Row
-from petcd.base.reasons import SCRATCH_UNWRITABLE
 from petcd.core.cluster.membership import CLUSTER, CLUSTER_VERSION_KEY
 from petcd.core.cluster.versions import save_storage_version
 from petcd.core.mvcc import authors
@@ -31,6 +30,7 @@ from petcd.storage.backup.errors import (
     BackupError,
     CorruptFile,
     NotRestorable,
+    ScratchUnwritable,
     WrongKey,
 )
 from petcd.storage.backup.exact_users import ExactUsers
@@ -57,7 +57,7 @@ from petcd.storage.backup.records import (
     Rows,
     Start,
 )
-from petcd.storage.errors import StorageError
+from petcd.storage.errors import StorageError, StorageFailed
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import open_environment
 from petcd.storage.snapshots.file import ETCD_BUCKETS, LOCAL_KEYS, Bucket
@@ -376,10 +376,12 @@ def open_plan(
             with closing(State(plan, keys, directory, progress)) as state:
                 yield state
         except lmdb.Error as error:
-            raise BackupError(
-                f"{SCRATCH_UNWRITABLE} to {directory}: {error}; free disk space, or pass "
+            raise ScratchUnwritable(
+                f"cannot write temporary files to {directory}: {error}; free disk space, or pass "
                 "--scratch-dir"
             ) from None
+        except StorageFailed as error:
+            raise ScratchUnwritable(str(error)) from None
         except StorageError as error:
             raise BackupError(str(error)) from None
 

@@ -28,7 +28,8 @@ from petcd.client.blocking.recipes.message_log import (
 )
 from petcd.client.blocking.recipes.message_reader import MessageReader
 from petcd.client.blocking.recipes.week_leases import distinct_age
-from petcd.client.blocking.recipes.writer import AGE_SHARE, NO_SPACE, WriterPool
+from petcd.client.blocking.recipes.writer import AGE_SHARE, WriterPool
+from petcd.client.failures import Failure, failure_in
 from petcd.client.requests import leases, txn
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get, Put, Txn
@@ -193,7 +194,7 @@ class Copier:
                 self._copied_max = len(batch) // 2
                 continue
             except e.ResourceExhausted as error:
-                if len(batch) == 1 or NO_SPACE in str(error):
+                if len(batch) == 1 or failure_in(error.message) is Failure.NO_SPACE:
                     raise
                 self._fitting = len(batch) // 2
                 return

@@ -47,7 +47,6 @@ Keys that must be deleted after a maximum age are attached to a shared lease. Wi
 100 s, all keys written in the first 10 s after the lease was granted use that lease, and later keys
 get a new lease. A key can therefore outlive its maximum age by up to this fraction.
 """
-NO_SPACE = "database space exceeded"
 CLAIM_BYTES = 128
 """Enough for the value of a claim, which includes the worker's host name."""
 POOL_WRITERS = 256
@@ -297,7 +296,7 @@ class Writer:
         try:
             marker = self._context.send(kv.get(self._context.raw, self._marker(lease)), until)
         except e.ClientError as error:
-            raise e.OutcomeUnknown(NO_SPACE) from error
+            raise e.OutcomeUnknown(e.NO_SPACE) from error
         return self._earlier_write(marker) if self._is_current(marker) else None
 
     def _marker(self, lease: Lease) -> str:
