@@ -137,7 +137,6 @@ TINY_VALUES: dict[str, dict[str, tuple[int, ...]]] = {
     "server.peers.renewal_batches": {"IN_FLIGHT_MAX": (1, 1, 2)},
     "server.snapshots.catch_up_window": {"BASE_BYTES": (0, 2000), "READ_ENTRIES": (1, 3)},
     "server.snapshots.sender": {"IN_FLIGHT_MAX": (1, 2), "TRIES_OF_A_BODY_MAX": (1, 2)},
-    "server.space_quota": {"POLL_BYTES": (1, 1000)},
     "server.timers": {"REVOKES_MAX": (3, 10), "CHECKPOINTS_MAX": (2, 20)},
     "storage.snapshots.page_copy": {"DATA_BYTES_MIN": (0,), "SIZE_RATIO_MAX": (10**6,)},
     "storage.wal.scrubbing": {"STEP_BYTES": (300, 4096)},

@@ -2,8 +2,9 @@
 
 After each change, the cluster has some time to settle. A model then says whether a write must
 succeed or must get a NOSPACE error. While no more than a minority has ever been full or down, no
-write at all may be rejected. A short disk lowers the quota and makes the WAL delete its old
-segments. On a full disk, commits fail too. No acknowledged write may be lost.
+write at all may be rejected, even if a link between two followers is cut. A tight disk has no room
+for a snapshot. A short disk makes the WAL delete its old segments. On a full disk, commits fail
+too. No acknowledged write may be lost.
 """
 
 from collections.abc import Collection
@@ -23,7 +24,7 @@ from sim.outcome import Outcome
 from sim.static_cluster import StaticCluster
 
 CHANGES, STEP_S, SETTLE_STEPS = 8, 3, 14
-ROOMY, SHORT, FULL = NO_LIMIT, 1, 0  # the unused bytes of a disk
+ROOMY, TIGHT, SHORT, FULL = "roomy", "tight", "short", "full"
 STOPPED = "a minority's disks stop the writes"
 LOST = "an acknowledged write is lost"
 NOT_STOPPED = "writes continue although no quorum has room"
@@ -63,14 +64,17 @@ class Disks(StaticCluster):
 
     def _change(self, slot: Slot) -> None:
         self._untouched.discard(slot)
+        self.partition(self.isolated)  # mends a cut link
         slot.wall_offset_s += self.random.choice((-86_400, 0, 86_400))
-        if self.size < 3 or self.random.random() < 0.65:
-            is_short = self._disks[slot] == ROOMY
-            self._disks[slot] = self.random.choice((SHORT, FULL)) if is_short else ROOMY
-        elif self._down is not None:
+        if self._down is not None and self.random.random() < 0.5:
+            self.set_disk(self._down, self.random.choice((self._disks[self._down], TIGHT)))
             self.partition(set())
             self._down.start()
             self._down = None
+        elif self._down is not None or self.size < 3 or self.random.random() < 0.65:
+            is_filling = self._disks[slot] == ROOMY
+            self.set_disk(slot, self.random.choice((SHORT, FULL)) if is_filling else ROOMY)
+            self._cut_link()
         else:
             self._down = slot
             if self.random.random() < 0.5:
@@ -78,14 +82,28 @@ class Disks(StaticCluster):
             else:
                 slot.end(power_lost=True)
         for each, disk in self._disks.items():
-            each.disk.store.unused_bytes = disk
-            each.disk.store.disk_quota = NO_LIMIT if disk == ROOMY else 1
             if each.engine is not None:
-                each.engine.opened.wal.reserve.is_short = disk != ROOMY
+                each.engine.opened.wal.reserve.is_short = disk in (SHORT, FULL)
+
+    def set_disk(self, slot: Slot, disk: str) -> None:
+        """Change the simulated disk of a member."""
+        self._disks[slot], store = disk, slot.disk.store
+        store.unused_bytes = {SHORT: 1, FULL: 0}.get(disk, NO_LIMIT)
+        store.is_low, store.fits_snapshot = disk in (SHORT, FULL), disk == ROOMY
+
+    def _cut_link(self) -> None:
+        """Cut a link of a member without room, which no leader with room needs for its quorum."""
+        full = [slot for slot, disk in self._disks.items() if disk in (SHORT, FULL)]
+        leader = leader_of(self.slots)
+        if self._down is None and self.size > 2 and len(full) == 1 and leader not in full:
+            one = full[0].info.id
+            other = self.random.choice([each for each in self.slots if each not in (*full, leader)])
+            self.wires.cut_links({(one, other.info.id), (other.info.id, one)}, self.schedule.now_s)
+            self.counts["cut links"] += 1
 
     def _stuck_members(self) -> list[Slot]:
-        """Return the members that serve no write, because they need a snapshot that a full disk
-        prevents: their own disk, or the leader's."""
+        """Return the members that store no write, because they need a snapshot that a disk
+        prevents: their own disk, or that of a leader without a successor."""
         leader = leader_of(self.slots)
         if leader is None or leader.engine is None:
             return []
@@ -93,7 +111,7 @@ class Disks(StaticCluster):
         return [
             slot
             for slot, disk in self._disks.items()
-            if FULL in (disk, self._disks[leader])
+            if (disk != ROOMY or self._disks[leader] == FULL)
             and slot.engine is not None
             and slot.engine.member.node.log.last < compacted
         ]
@@ -117,8 +135,10 @@ class Disks(StaticCluster):
         self._acknowledged_revision = header.revision
 
     def _judge(self, outcomes: list[object]) -> None:
-        disks = [disk for slot, disk in self._disks.items() if slot is not self._down]
-        roomy, is_down = disks.count(ROOMY), self._down is not None
+        stuck = [slot for slot in self._stuck_members() if self._disks[slot] == TIGHT]
+        self.counts["refused snapshots"] += len(stuck)
+        disks = [disk for slot, disk in self._disks.items() if slot not in (self._down, *stuck)]
+        roomy, is_down = disks.count(ROOMY) + disks.count(TIGHT), self._down is not None
         detail = f"{roomy} of {self.size} have room, {int(is_down)} down: {outcomes[-1]!r}"
         is_rejected = [isinstance(each, ResourceExhausted) for each in outcomes]
         if any(is_rejected) and len(self._untouched) >= self._quorum:
@@ -127,7 +147,7 @@ class Disks(StaticCluster):
             self.counts["writable states"] += 1
             if not isinstance(outcomes[-1], bytes):
                 raise InvariantViolation(STOPPED, detail)
-        else:
+        elif len(disks) >= self._quorum:  # Otherwise, not even an alarm can be committed.
             self.counts["full states"] += 1
             if not is_rejected[-1]:
                 raise InvariantViolation(NOT_STOPPED, detail)

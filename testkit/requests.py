@@ -28,6 +28,7 @@ MEMBER_ADD = "/etcdserverpb.Cluster/MemberAdd"
 MEMBER_REMOVE = "/etcdserverpb.Cluster/MemberRemove"
 MOVE_LEADER = "/etcdserverpb.Maintenance/MoveLeader"
 STATUS = "/etcdserverpb.Maintenance/Status"
+DEFRAGMENT = "/etcdserverpb.Maintenance/Defragment"
 HASH_KV = "/etcdserverpb.Maintenance/HashKV"
 SNAPSHOT = "/etcdserverpb.Maintenance/Snapshot"
 

@@ -9,5 +9,4 @@ verdicts   what a scenario is given, and what it reports
 
 limited_site    a site on small, real file systems
 planned_disks   months on disks of the documented size
-full_disks      generated cases of full disks
 """

@@ -6,7 +6,6 @@ import time
 from collections.abc import Awaitable, Callable
 
 import petcd
-from bench.aging.full_disks import full_disks
 from bench.aging.life import one_member, three_members
 from bench.aging.pages import value_sizes
 from bench.aging.planned_disks import planned_disks
@@ -25,7 +24,6 @@ SCENARIOS: dict[str, Callable[[Settings], Awaitable[list[Verdict]]]] = {
     "three-members": three_members,
     "value-sizes": value_sizes,
     "planned-disks": planned_disks,
-    "full-disks": full_disks,
 }
 MARKS = {True: "ok", False: "MISSED", None: ""}
 
@@ -49,7 +47,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
         description="Compresses months of use into minutes, on petcd and on etcd 3.7.",
         scenarios=SCENARIOS,
         servers=(),
-        quick_help=f"run {DAYS_MIN} days, one rate, one case and smaller stores",
+        quick_help=f"run {DAYS_MIN} days, one rate and smaller stores",
         add_options=add_options,
         check=check,
     )

@@ -110,6 +110,7 @@ class Replica:
         receiver = SnapshotReceiver(
             member=member, wal=unused, committer=unused, jobs=unused, store=store,
             scheduler=self._scheduler, tasks=unused, schedule_cycle=unused, log=unused,
+            refused=unused,
             backend=self.backend, installed=lambda _: self.listeners.skip_to(member.store.revision),
         )  # fmt: skip
         check_installs(receiver, self.backend, _CONFIG)

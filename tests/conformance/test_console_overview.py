@@ -13,7 +13,7 @@ import pytest
 
 import petcd
 from petcd.doctor.steps import EDIT, ENVIRONMENT_FILE
-from petcd.server import space_quota
+from petcd.server import space_alarm
 from testkit.ports import free_ports
 from tests.support.members.steady_clients import spaced_ports
 from tests.support.tools import browser as browser_module
@@ -196,7 +196,7 @@ def test_an_alarm_is_shown_on_every_page_and_can_be_cleared(
     page: Browser, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
-        space_quota, "ALARM_PAUSE_S", 3600.0
+        space_alarm, "ALARM_PAUSE_S", 3600.0
     )  # or the member clears the alarm itself
     with petcd.Server() as server:
         page.go(f"{server.endpoint}/console/#/keys")

@@ -1,4 +1,4 @@
-"""Members, backups and commands on real small disks. `./dev bench aging` generates more cases."""
+"""Members, backups and commands on real small disks. `test_disk_shortages.py` generates more."""
 
 import asyncio
 import os
@@ -13,8 +13,6 @@ from pathlib import Path
 import pytest
 
 import petcd
-from bench.aging.full_disks import BUSY, FOLLOWER, Case, judge
-from bench.aging.limited_site import SHARED, Disks
 from petcd.errors import ResourceExhausted
 from petcd.storage.backup.catalog import read_catalog
 from testkit.clusters import Cluster, fresh_members
@@ -61,18 +59,6 @@ def start(stack: ExitStack, *members: Server) -> petcd.Client:
 def command(*words: object, **variables: str) -> subprocess.CompletedProcess:
     line, env = [*PETCD, *map(str, words)], {**os.environ, **variables}
     return subprocess.run(line, env=env, capture_output=True, text=True, timeout=120, check=False)
-
-
-@pytest.mark.usefixtures("disk")
-@pytest.mark.parametrize(
-    "case",
-    [Case(Disks(3, SHARED), FOLLOWER, left_bytes=400_000), Case(Disks(1, SHARED), BUSY)],
-    ids=["follower", "backup"],
-)
-def test_a_full_disk_stops_no_write_and_heals(case: Case) -> None:
-    etcd_kind("3.7")
-    text, is_met = asyncio.run(judge(case, sys.executable))
-    assert is_met, text
 
 
 @pytest.mark.parametrize("others", ["petcd", "etcd"])

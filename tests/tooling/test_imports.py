@@ -36,7 +36,7 @@ INSIDE_CORE = {
 INSIDE_SERVER = (
     *("config", "observability", "process", "audit", "tracing", "peers", "start", "offline"),
     *("durability", "snapshots", "cycle", "lease_renewal", "login", "runtime", "integrity"),
-    *("membership", "retention", "space_quota", "timers", "autopilot", "peer_requests"),
+    *("membership", "retention", "space_alarm", "timers", "autopilot", "peer_requests"),
     *("components", "engine", "backup", "metrics", "health", "hosting", "client_services"),
     *("client_ports", "server"),
 )

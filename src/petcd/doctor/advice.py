@@ -92,7 +92,7 @@ def _host_commands(member: Surveyed, found: Found) -> list[str]:
 
 def _storage_commands(member: Surveyed, found: Found) -> list[str]:
     match found.code:
-        case "member_data_outdated" | "quota_lowered" | "disk_outgrown":
+        case "member_data_outdated" | "disk_outgrown":
             return [_free_space(member)]
         case "disk_too_small":
             flags = ("data-dir", "wal-dir", "backup-dir")

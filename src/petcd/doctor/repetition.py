@@ -26,7 +26,6 @@ _SAME_IF_EQUAL: dict[str, tuple[str, ...]] = {
     "member_waiting": (),
     "offsite_copy_missing": (),
     "offsite_copy_stale": (),
-    "quota_lowered": (),
     "quota_nearly_full": (),
     "scrub_overdue": (),
     "security_setting_invalid": ("setting",),

@@ -218,7 +218,7 @@ FINDINGS: dict[str, tuple[str, str]] = {
         "The database of member {member} uses {percent}% of its quota ({size} of {quota}, with "
         "{in_use} in use; time until full: {left}). At the quota, the cluster rejects writes.",
         "Find the largest prefixes. Delete keys, compact the history and defragment, or raise "
-        "--quota-backend-bytes. If the quota is below that flag's value, enlarge the disk.",
+        "--quota-backend-bytes.",
     ),
     "backup_disk_nearly_full": (
         "The backup volume of {members} has {free} of {size} left (time until full: {left}).",

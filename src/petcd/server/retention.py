@@ -45,6 +45,7 @@ from petcd.server.observability.log import LogLines
 from petcd.server.peers.peer_table import PeerTable, Survey
 from petcd.server.runtime import Runtime
 from petcd.storage.backend import Backend
+from petcd.storage.disk_space import NO_LIMIT
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.kv import CompactionRequest
@@ -170,8 +171,8 @@ class Retention:
             v2_bytes=self._v2_bytes,
             settled_bytes=self._settled_bytes,
             quota_bytes=self._target_bytes,
-            disk_quota_bytes=runtime.disk_quota,
-            configured_quota_bytes=member.applier.quota.configured_bytes,
+            disk_quota_bytes=NO_LIMIT if runtime.disks.has_room else 1,
+            configured_quota_bytes=runtime.quota_bytes,
             has_retention=self._is_fixed,
             holds=list(runtime.backup_holds.report(runtime.monotonic_s())),
         )
@@ -183,7 +184,6 @@ class Retention:
     def _target_bytes(self) -> int:
         """The size below which this member wants compaction to keep the data."""
         runtime, backend = self._runtime, self._backend
-        planned_bytes = backend.planned_quota(self._member.applier.quota.configured_bytes)
         used_bytes, history_bytes = backend.size_in_use(), self._member.store.history_memory_bytes()
         memory_bytes = memory_quota(
             used_bytes,
@@ -191,7 +191,9 @@ class Retention:
             free_memory_bytes=runtime.memory.free_bytes,
         )
         quota_bytes = inf if runtime.quota_bytes < 0 else runtime.quota_bytes
-        return int(min(quota_bytes, runtime.disk_quota, planned_bytes, memory_bytes))
+        is_full = runtime.disks.has_full_disk
+        disk_bytes = used_bytes if is_full else backend.compaction_target(runtime.quota_bytes)
+        return int(min(quota_bytes, disk_bytes, memory_bytes))
 
     @property
     def _is_migrated(self) -> bool:
@@ -289,7 +291,7 @@ class Retention:
         latest = [self._peers.latest(each, Section.HISTORY) for each in self._peers.petcd_ids()]
         for report, _, received_s in filter(None, latest):
             age_s, is_fixed = self._tasks.now_s() - received_s, is_fixed or report.has_retention
-            # A full disk lowers a member's quota, but only a running member can raise an alarm.
+            # Only a running member's disk and memory can run out.
             is_recent = age_s < 2 * POLL_S
             quotas.append(report.quota_bytes if is_recent else report.configured_quota_bytes)
             holds += [Hold(each.revision, each.running_ms > age_s * 1000) for each in report.holds]

@@ -2,7 +2,7 @@
 
 every heartbeat     Raft tick
 every 100 ms        backend commit, if one is due (see `committer`), and the WAL's commit index
-every 500 ms        the disk's limit on the quota, and NOSPACE alarms (see `space_quota`)
+every 500 ms        the disk's state, and NOSPACE alarms (see `space_alarm`)
                     leader: revoke expired leases, checkpoint long leases, and, if a v2 key
                     has expired, propose the current time so that all members delete the key
 every second        retry the watches that wait for memory

@@ -148,13 +148,10 @@ class Backend(Buckets, Protocol):
     def size_reusable(self) -> int:
         """Estimate how much more data fits into the file's unused space, in the quota's unit."""
 
-    def size_packed(self) -> int:
-        """Estimate the size of a copy of the file. Any thread."""
+    def is_low(self) -> bool:
+        """Return whether the disk has no room for more data than the pending writes."""
 
-    def disk_quota(self) -> int:
-        """Return the size of the data at which the disk is full."""
-
-    def planned_quota(self, quota_bytes: int) -> int:
+    def compaction_target(self, quota_bytes: int) -> int:
         """Estimate the size of the data for which the disk is large enough."""
 
     def working_bytes(self) -> int:
@@ -164,7 +161,7 @@ class Backend(Buckets, Protocol):
         """Return the size that the reserve needs for this many keys of this total length."""
 
     def keep_reserve(self, size_bytes: int, margin_bytes: int = 0) -> None:
-        """Call `Reserve.keep`, and update the quotas. Any thread."""
+        """Call `Reserve.keep`, and measure the disk. Any thread."""
 
     def snapshot_view(self) -> View:
         """Return a view of the last commit that later writes do not affect."""

@@ -28,11 +28,12 @@ EMPTY_BYTES: Final = 256
 class MemoryStore:
     """The simulated disk: each bucket's sealed rows and manifest, and the size of the data.
 
-    A simulation sets `disk_quota` and `unused_bytes`. Commits fail while `unused_bytes` is 0.
+    A simulation sets `is_low`, `fits_snapshot` and `unused_bytes`, at 0 of which commits fail.
     """
 
     __slots__ = (
-        "buckets", "commits", "data_bytes", "disk_quota", "manifests", "staged", "unused_bytes",
+        "buckets", "commits", "data_bytes", "fits_snapshot", "is_low", "manifests", "staged",
+        "unused_bytes",
     )  # fmt: skip
 
     def __init__(self) -> None:
@@ -40,7 +41,9 @@ class MemoryStore:
         self.manifests: dict[bytes, SortedDict] = {name: SortedDict() for name in BUCKETS}
         self.commits = 0
         self.data_bytes = 0
-        self.disk_quota = self.unused_bytes = NO_LIMIT
+        self.unused_bytes = NO_LIMIT
+        self.is_low = False
+        self.fits_snapshot = True
         self.staged: MemoryStore | None = None  # A snapshot that is waiting to be installed.
 
     def apply(self, batch: Batch) -> None:
@@ -162,17 +165,13 @@ class MemoryBackend(PendingWrites):
         """Return 0, since memory has no free pages."""
         return 0
 
-    def size_packed(self) -> int:
-        """Return the size of the committed data, since memory has no pages."""
-        return self.size()
+    def is_low(self) -> bool:
+        """Return the state of the simulated disk."""
+        return self.store.is_low
 
-    def disk_quota(self) -> int:
-        """Return the limit of the simulated disk."""
-        return self.store.disk_quota
-
-    def planned_quota(self, quota_bytes: int) -> int:
-        """Return the limit of the simulated disk."""
-        return self.store.disk_quota
+    def compaction_target(self, quota_bytes: int) -> int:
+        """Return NO_LIMIT, since there is no disk."""
+        return NO_LIMIT
 
     def working_bytes(self) -> int:
         """Return NO_LIMIT, since there is no disk."""

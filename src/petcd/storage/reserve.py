@@ -39,6 +39,10 @@ _BYTES_MAX: Final = 128 << 20
 _DATA_PART: Final = 16
 _DISK_PART: Final = 10
 _LAST_PART: Final = 16
+# A growing database asks the disk for a margin of this part of its `working_bytes`, so that it
+# usually stops before a write fails. On a copy-on-write file system without a free block, LMDB's
+# next write to its mapped lock file would kill the process.
+MARGIN_PART: Final = 2
 
 
 def working_bytes(*, data_bytes: int, disk_bytes: int) -> int:

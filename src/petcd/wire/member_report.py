@@ -51,7 +51,7 @@ class LeadershipReport(Message):
         term: The member's Raft term.
         applied_index: The index of the last entry that the member has applied.
         sync_us: The duration of a WAL sync in microseconds, or None if there are too few samples.
-        is_unavailable: The member is shutting down, or a CORRUPT alarm names the member.
+        is_unavailable: The member is shutting down, has a full disk, or has a CORRUPT alarm.
         connected: The voters to which the member is connected, including the member itself.
         unfit: The members that stepped down because of their disk, or failed to take over.
         unstable: The members that were replaced by an election while they were the leader.
@@ -89,7 +89,7 @@ class MemberReport(Message):
     ``revisions[n]`` is at least ``ages_ms[n]`` old.
     ``v2_bytes`` estimates the history after ``compact_revision`` that v2 requests wrote.
     ``has_retention`` is true if an operator has set the member's retention. ``disk_quota_bytes``
-    is the size of the data that fills the member's disk.
+    is 1 if the member's disk is full, and only petcd 0.7.0 reads it.
     """
 
     member_id: int = field(1, UINT64)

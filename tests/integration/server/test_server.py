@@ -9,7 +9,7 @@ import pytest
 
 from petcd.client.blocking.connection import Connection
 from petcd.client.errors import ClientError
-from petcd.server import space_quota
+from petcd.server import space_alarm
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import DataDirForeign, DataDirLocked
@@ -395,7 +395,7 @@ def test_an_alarm_or_action_that_does_not_exist_leaves_no_trace_in_the_log(start
 def test_a_full_quota_rejects_puts_and_the_alarm_clears_itself_when_space_is_back(
     start, monkeypatch
 ):
-    monkeypatch.setattr(space_quota, "ALARM_PAUSE_S", 1.0)
+    monkeypatch.setattr(space_alarm, "ALARM_PAUSE_S", 1.0)
     member = start(quota_backend_bytes=3_000_000, backend_batch_interval_s=0.01)
     with pytest.raises(ClientError) as caught:
         for _ in range(200):

@@ -48,15 +48,15 @@ def put_rows(backend, first, count):
         backend.put(KEY, number.to_bytes(17, "big"), bytes(1000))
 
 
-def test_a_commit_takes_only_a_part_of_the_reserve_and_lowers_the_quota(disk, backend):
-    assert backend.disk_quota() > 1 << 30
+def test_a_commit_takes_only_a_part_of_the_reserve_and_the_disk_is_low(disk, backend):
+    assert not backend.is_low()
     put_rows(backend, 0, 500)
     backend.commit()
     assert 2 * MIB < backend.reserve.size_bytes < 4 * MIB
-    assert backend.disk_quota() < backend.size_in_use()
+    assert backend.is_low()
     release(disk)
     backend.keep_reserve(4 * MIB)
-    assert backend.disk_quota() > 1 << 30
+    assert not backend.is_low()
 
 
 def test_a_commit_that_exceeds_the_reserve_stays_readable_and_is_repeated(disk, backend):
@@ -138,7 +138,7 @@ def test_the_disk_is_not_full_right_after_a_defragmentation_has_freed_space(disk
     backend.reserve.shrink(4 * MIB)
     assert backend.reserve.is_short
     backend.defragment()
-    assert backend.disk_quota() > 1 << 30
+    assert not backend.is_low()
 
 
 def test_a_stalled_commit_leaves_the_space_for_the_next_start(disk, backend):

@@ -1,9 +1,9 @@
-"""Generated shortages of disk space on real ext4 and XFS, checked against a model of the keys.
+"""Generated full disks on real ext4, XFS and btrfs, checked against a model of the keys.
 
-A case ages its data with random updates, fills some disks while clients keep writing, disturbs the
-members, and cures the shortage. These promises must hold:
+A case ages its data with random updates, may break a link between two members, fills some disks
+while clients keep writing, disturbs the members, and cures the shortage. These promises hold:
 
-* No acknowledged write is lost, and all members have the same hash.
+* No acknowledged write is lost, and all members have the same hash. A backup catches up.
 * A minority's disk stops no write. Such a member may exit, and is restarted as systemd would.
 * If a majority's disks are full, reads continue and no member exits.
 * Deleting and compacting, or freeing space, ends the NOSPACE alarm without another command.
@@ -22,18 +22,24 @@ from zlib import crc32
 
 import pytest
 
+from petcd.storage.backup.catalog import read_catalog
 from petcd.wire import kv
-from testkit.clusters import UNREACHABLE, Cluster, call, serves
+from testkit.clusters import UNREACHABLE, call, serves
 from testkit.polling import async_wait_until
-from testkit.requests import COMPACT, DELETE_RANGE, RANGE, SNAPSHOT, TXN, prefix_end
+from testkit.ports import free_ports
+from testkit.proxied_cluster import ProxiedCluster
+from testkit.requests import COMPACT, DEFRAGMENT, DELETE_RANGE, RANGE, SNAPSHOT, TXN, prefix_end
 from testkit.servers import Server
 from testkit.small_disks import XFS_BYTES_MIN, CannotMount, fill, release, small_disk
 
 MIB = 1 << 20
 OWN_DATA, PROGRAM, GREEDY = "the members' data", "a program", "a program that takes what is freed"
 FOLLOWER, LEADER, MAJORITY, ALL = "a follower", "the leader", "a majority", "all members"
+STUCK = "a follower, and a follower whose snapshot does not fit"
+FILE_SYSTEMS = ("ext4", "xfs", "btrfs")
+CUT, HELD = "closes its connections", "loses its packets"
 SHARED, DATA, WAL, BOTH = "the shared disk", "the data disk", "the WAL disk", "both disks"
-STOP, KILL, DOWNLOAD = "SIGTERM", "SIGKILL", "a paused download"
+STOP, KILL, DOWNLOAD, DEFRAG = "SIGTERM", "SIGKILL", "a paused download", "a defragmentation"
 KEPT, JUNK = b"/kept/", b"/junk/"
 KEYS_BYTES = 12 * MIB
 TXN_BYTES = 200_000
@@ -58,6 +64,8 @@ class Case(NamedTuple):
     Attributes:
         has_delete: Whether keys are deleted and compacted while the disks are full.
         has_laggard: Whether a member is down while the disks fill, and then needs a snapshot.
+        link: How the link between a victim and one other member is broken, if at all.
+        key_padding_bytes: Long keys have tombstones that are as large as their rows.
     """
 
     seed: int
@@ -72,6 +80,9 @@ class Case(NamedTuple):
     has_delete: bool
     has_laggard: bool = False
     has_quota: bool = True
+    has_backup: bool = False
+    link: str = ""
+    key_padding_bytes: int = 0
 
     @property
     def is_minority(self) -> bool:
@@ -85,23 +96,28 @@ class Case(NamedTuple):
 
 
 def draw(seed: int) -> Case:
-    """Return a case. Six consecutive seeds have each cause on each file system."""
-    random, cause = Random(seed), (OWN_DATA, PROGRAM, GREEDY)[seed % 3]
-    members = random.choice((1, 3, 3))
-    victims = random.choice((FOLLOWER, LEADER, MAJORITY, ALL)) if members > 1 else ALL
+    """Return a case. Nine consecutive seeds have each cause on each file system."""
+    random, cause = Random(seed), (OWN_DATA, PROGRAM, GREEDY)[(seed + seed // 3) % 3]
+    members = random.choice((1, 3, 3, 3))
+    victims = random.choice((FOLLOWER, LEADER, MAJORITY, STUCK, ALL)) if members > 1 else ALL
+    disks = random.choice((SHARED, SHARED, DATA, BOTH, DATA if cause == OWN_DATA else WAL))
+    value_bytes = random.choice((600, 1500, 4100, 30_000))
     return Case(
         seed=seed,
-        file_system=("ext4", "xfs")[seed % 2],
+        file_system=FILE_SYSTEMS[seed % 3],
         members=members,
         victims=victims,
-        disks=random.choice((SHARED, SHARED, DATA, BOTH, DATA if cause == OWN_DATA else WAL)),
+        disks=DATA if (victims, disks) == (STUCK, WAL) else disks,
         cause=cause,
         is_slow=random.random() < 0.4,
-        value_bytes=random.choice((600, 1500, 4100, 30_000)),
-        events=tuple(random.sample((STOP, KILL, DOWNLOAD), random.randint(1, 3))),
+        value_bytes=value_bytes,
+        events=tuple(random.sample((STOP, KILL, DOWNLOAD, DEFRAG), random.randint(1, 3))),
         has_delete=random.random() < 0.7,
-        has_laggard=victims in (FOLLOWER, MAJORITY) and random.random() < 0.6,
+        has_laggard=victims in (FOLLOWER, MAJORITY) and random.random() < 0.4,
         has_quota=seed % 4 != 0,
+        has_backup=random.random() < 0.3,
+        link=random.choice(("", CUT, HELD)) if members > 1 else "",
+        key_padding_bytes=random.choice((0, 0, 4100)) if value_bytes == 4100 else 0,
     )
 
 
@@ -128,8 +144,11 @@ class Trial:
         self._random, self._model = Random(case.seed), Model()
         self._disks: dict[Server, list[Path]] = {}  # those that the case may fill
         self._members = [self._new_member(folder / f"m{n}") for n in range(case.members)]
-        self._cluster = Cluster(self._members)
+        ports = free_ports(case.members)
+        self.cluster = ProxiedCluster(self._members, ports, uses_proxies=bool(case.link))
         self._victims: list[Server] = []
+        self._unserving: list[Server] = []  # those that need not serve until the cure
+        self._link_ends: list[Server] = []
         self._key_count = KEYS_BYTES // case.value_bytes
         self._prefixes = [KEPT, JUNK, JUNK, JUNK]
         self._value_bytes, self._txn_bytes, self._pause_s = case.value_bytes, TXN_BYTES, 0.0
@@ -152,20 +171,26 @@ class Trial:
         entries = MINORITY_CATCH_UP_ENTRIES if self._case.is_minority else CATCH_UP_ENTRIES
         flags.append(f"--snapshot-catchup-entries={entries}")
         flags += ["--quota-backend-bytes=-1"] * (not self._case.has_quota)
+        flags += [f"--backup-dir={data}/backup"] * self._case.has_backup
         member = Server("petcd", *FLAGS, *flags, name=folder.name, folder=folder)
         self._stack.callback(member.kill)
         self._disks[member] = {WAL: [wal], BOTH: [data, wal]}.get(self._case.disks, [data])
         return member
 
     async def run(self) -> None:
-        await self._cluster.start()
+        await self.cluster.start()
         await self._age()
-        leader = await self._cluster.leader()
+        leader = await self.cluster.leader()
         followers = [member for member in self._members if member is not leader]
         chosen = {FOLLOWER: followers[-1:], LEADER: [leader], MAJORITY: [leader, *followers[:1]]}
-        self._victims = chosen.get(self._case.victims, self._members)
-        if self._case.has_laggard:
+        self._victims = {**chosen, STUCK: followers}.get(self._case.victims, self._members)
+        self._unserving = self._victims if self._case.is_minority else []
+        if self._case.has_laggard or self._case.victims == STUCK:
             await self._leave_behind(followers[-1])
+        if self._case.victims == STUCK:
+            await self._deny_snapshot(followers[-1])
+        if self._case.link:
+            self._break_link(followers)
         self._is_filling = True
         filler = asyncio.create_task(self._fill())
         try:
@@ -179,6 +204,7 @@ class Trial:
             await self._write_more(self._txn_bytes * 20, "the cluster does not heal")
             await self._stop_writers()
             await self._free_space(filler)  # The first member to fill up may have no reserve left.
+            self._mend_link()
             await self._compare()
         finally:
             self._is_filling = False
@@ -201,7 +227,8 @@ class Trial:
             count = max(1, self._txn_bytes // self._value_bytes)
             self._key_count += count * self._is_growing
             numbers = random.sample(range(writer, self._key_count, WRITERS), count)
-            keys = [b"%s%d" % (self._prefixes[n // 2 % len(self._prefixes)], n) for n in numbers]
+            prefixes, padding = self._prefixes, b"k" * self._case.key_padding_bytes
+            keys = [b"%s%d%s" % (prefixes[n // 2 % len(prefixes)], n, padding) for n in numbers]
             values = {key: random.randbytes(self._value_bytes) for key in keys}
             puts = [kv.PutRequest(key=key, value=value) for key, value in values.items()]
             request = kv.TxnRequest(success=[kv.RequestOp(request_put=put) for put in puts])
@@ -219,9 +246,9 @@ class Trial:
                 await asyncio.sleep(self._pause_s)
 
     def _any_member(self) -> Server:
-        """A client that has failed over avoids a minority without room."""
-        avoided = self._victims if self._case.is_minority else []
-        members = [member for member in self._cluster.running() if member not in avoided]
+        """A client that has failed over avoids a member without room or without a leader."""
+        avoided = self._unserving + self._link_ends
+        members = [member for member in self.cluster.running() if member not in avoided]
         return self._random.choice(members or self._members)
 
     async def _request(self, path: str, request, member: Server | None = None) -> bytes:
@@ -261,6 +288,27 @@ class Trial:
             await asyncio.gather(*(self._request(DELETE_RANGE, request) for _ in range(50)))
         self._start_writers()
 
+    async def _deny_snapshot(self, member: Server) -> None:
+        fill(self._disks[member][0], KEYS_BYTES // 4)
+        self._unserving = [member]
+        member.spawn()
+        log = member.folder / "log"
+        await self._wait(lambda: "STALLED" in log.read_text(), lambda: "the snapshot has fitted")
+
+    def _break_link(self, followers: list[Server]) -> None:
+        """Any link of a minority may break. Otherwise, the leader keeps its links."""
+        self._link_ends = followers
+        if self._case.is_minority:
+            others = [each for each in self._members if each not in self._victims]
+            self._link_ends = [*self._victims, self._random.choice(others)]
+        for link in self.cluster.network.both(*(each.name for each in self._link_ends)):
+            link.cut, link.held = self._case.link == CUT, self._case.link == HELD
+        self.cluster.network.changed()
+
+    def _mend_link(self) -> None:
+        self._link_ends = []
+        self.cluster.network.restore()
+
     def _full_disks(self) -> list[Path]:
         return [disk for member in self._victims for disk in self._disks[member]]
 
@@ -292,13 +340,14 @@ class Trial:
             return self._rejections > 20 or is_enough
 
         await self._wait(is_reached, lambda: "no NOSPACE alarm", 240)
+        self._mend_link()  # After the next election, it could separate a member from its leader.
         await self._calm_down()
 
     async def _outlast_minority(self) -> None:
         self._is_growing = True
         await self._write_more(KEYS_BYTES, "a minority stops the writes")
         self._is_growing = False
-        for member in set(self._members) - set(self._cluster.running()):
+        for member in set(self._members) - set(self.cluster.running()):
             member.spawn()
         await self._stop_writers()
         self._key_count, self._value_bytes = 100, TXN_BYTES // 2  # Large values are fast.
@@ -314,20 +363,23 @@ class Trial:
         self._prefixes, self._is_growing, self._pause_s = [KEPT], False, 0.05
         self._txn_bytes = self._value_bytes = min(self._case.value_bytes, 4100)
         self._start_writers()
-        for member in set(self._members) - set(self._cluster.running()):
+        for member in set(self._members) - set(self.cluster.running()):
             member.spawn()
         await self._check_reads()
 
     async def _disturb(self, event: str) -> None:
         member = self._random.choice(self._victims)
-        if event != DOWNLOAD:
-            if event == KILL:
-                member.kill()
-            else:
-                code = await asyncio.to_thread(member.stop)
-                assert code in (0, -15) or self._case.is_minority, (code, member.log())
+        if event == KILL:
+            member.kill()
             member.spawn()
-        elif not self._case.is_minority:
+        elif event == STOP:
+            code = await asyncio.to_thread(member.stop)
+            assert code in (0, -15) or self._case.is_minority, (code, member.log())
+            member.spawn()
+        elif event == DEFRAG:
+            with suppress(*UNREACHABLE):  # The copy need not fit.
+                await call(member, DEFRAGMENT, b"", TIMEOUT_S)
+        elif member not in self._unserving:
             await self._pause_download(member)
         await self._check_reads()
 
@@ -364,8 +416,10 @@ class Trial:
 
     def _supervise(self) -> None:
         is_minority = self._case.is_minority
-        assert not (is_minority and self._rejections), "a minority has raised NOSPACE"
-        for member in self._cluster.running():
+        # A full leader that lacks a link raises the alarm, which its successor clears.
+        may_reject = not is_minority or (self._case.victims == LEADER and self._case.link)
+        assert may_reject or not self._rejections, "a minority has raised NOSPACE"
+        for member in self.cluster.running():
             may_exit = is_minority and member in self._victims
             if member.process.poll() is not None:
                 assert may_exit, f"{member.name} has exited: {member.log()}"
@@ -382,7 +436,7 @@ class Trial:
 
     async def _check_reads(self) -> None:
         for member in self._members:
-            if not (self._case.is_minority and member in self._victims):
+            if member not in self._unserving:
                 await self._wait(lambda m=member: serves(m), lambda: "reads have stopped")
 
     async def _compare(self) -> None:
@@ -394,8 +448,14 @@ class Trial:
                 found.update({each.key: crc32(each.value) for each in page.kvs})
                 start = page.kvs[-1].key + b"\0" if page.more else b""
             assert not self._model.wrong_keys(found), member.name
-        hashes = await self._cluster.hashes(self._revision)
+        hashes = await self.cluster.hashes(self._revision)
         assert len({each.hash for each in hashes.values()}) == 1, hashes
+        for member in self._members if self._case.has_backup else ():
+            await self._wait(lambda m=member: self._is_backed_up(m), lambda: "the backup is stuck")
+
+    def _is_backed_up(self, member: Server) -> bool:
+        timelines = read_catalog(str(member.folder / "disk/backup"))
+        return any(last.revision >= self._revision for one in timelines for _, last in one.ranges())
 
     def report(self) -> str:
         """Return the state of the disks and the end of each log."""
@@ -417,6 +477,7 @@ async def _run(case: Case, folder: Path) -> None:
         finally:
             with suppress(OSError):
                 print(trial.report())
+            await trial.cluster.network.close()
 
 
 def check(case: Case, folder: Path) -> None:
@@ -425,5 +486,4 @@ def check(case: Case, folder: Path) -> None:
     try:
         asyncio.run(_run(case, folder))
     except CannotMount as error:
-        is_unknown = "unknown filesystem type" in str(error)
-        pytest.skip(f"the kernel lacks {case.file_system}" if is_unknown else str(error))
+        pytest.skip(str(error))

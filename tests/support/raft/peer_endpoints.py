@@ -44,6 +44,7 @@ class News:
         self.refusals: list[int] = []
         self.snapshots_sent: list[tuple[int, bool]] = []
         self.snapshots: list[tuple[Message, Any]] = []
+        self.refused_snapshots: list[int] = []
         self.removed: set[int] = set()
         self._changed = asyncio.Event()
 
@@ -66,6 +67,9 @@ class News:
     def snapshot_received(self, message: Message, snapshot: Any) -> None:
         self.snapshots.append((message, snapshot))
         self._changed.set()
+
+    def snapshot_refused(self, index: int) -> None:
+        self.refused_snapshots.append(index)
 
     def is_removed(self, member_id: int) -> bool:
         return member_id in self.removed

@@ -1,4 +1,4 @@
-"""Seeds and scenarios of the `disks` suite that have found a bug."""
+"""Scenarios of the `disks` suite that have found a bug."""
 
 from dataclasses import replace
 
@@ -10,13 +10,6 @@ from petcd.core.cluster import MemberInfo
 from petcd.wire.cluster import MemberAddRequest, MemberAddResponse
 from sim import disks as suite
 from sim.disks import Disks
-from sim.options import Options
-
-
-def test_a_full_member_raises_no_alarm_when_its_partition_ends() -> None:
-    disks = Disks(1798915724)
-    disks.run()
-    assert disks.counts["writable states"] >= 3
 
 
 @pytest.mark.parametrize("seed", [0, 1, 5])
@@ -29,7 +22,7 @@ def test_a_restart_clears_no_alarm_while_the_third_member_is_partitioned(
     disks = Disks(seed)
     disks.schedule.run(disks.schedule.now_s + 30)
     full, roomy, disks._down = disks.slots
-    full.disk.store.disk_quota = 1
+    disks.set_disk(full, suite.SHORT)
     disks.partition({disks._down.info.name})
     assert isinstance([disks._write() for _ in range(70)][-1], ResourceExhausted)
     restarting = full if restarts_full else roomy
@@ -46,7 +39,7 @@ def test_a_voter_that_never_started_has_no_room_to_replace_a_full_member() -> No
     disks._down.end(power_lost=True)
     disks.schedule.run(disks.schedule.now_s + 30)
     assert isinstance(disks._write(), bytes)
-    full.disk.store.disk_quota = 1
+    disks.set_disk(full, suite.SHORT)
     assert isinstance([disks._write() for _ in range(14)][-1], ResourceExhausted)
 
 
@@ -65,17 +58,7 @@ def test_a_full_learner_raises_no_alarm_after_a_partition_with_one_voter(seed: i
     learner.start()
     disks.schedule.run(disks.schedule.now_s + 30)
     assert learner.run.ready
-    learner.disk.store.disk_quota = 1
+    disks.set_disk(learner, suite.SHORT)
     for isolated in (set(), {"m4", "m1"}, set()):
         disks.partition(isolated)
         assert ResourceExhausted not in {type(disks._write()) for _ in range(14)}
-
-
-def test_the_alarm_of_a_full_member_that_needs_a_snapshot_clears() -> None:
-    outcome = suite.run_seed(Options(seed=1799411419))
-    assert outcome.counts["writable states"] >= 3
-
-
-def test_a_member_that_awaits_a_snapshot_of_a_full_leader_is_no_violation() -> None:
-    outcome = suite.run_seed(Options(seed=1001))
-    assert outcome.counts["full states"] >= 1

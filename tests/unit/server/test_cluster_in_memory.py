@@ -7,7 +7,7 @@ import pytest
 from petcd.core.member.errors import TimedOut
 from petcd.core.raft.types import MessageType
 from petcd.server.cycle.proposal_queue import BATCH_BYTES_MAX
-from petcd.server.space_quota import ALARM_PAUSE_S
+from petcd.server.space_alarm import ALARM_PAUSE_S
 from tests.support.members.operations import change
 
 
@@ -87,7 +87,6 @@ def test_nospace_alarms_of_any_member_are_cleared(trio):
 def test_the_nospace_alarm_of_a_removed_member_is_cleared(trio):
     trio.run(6.0)
     gone = trio.followers()[0]
-    trio[gone].engine.timers.stop()  # it would take its alarm back itself
     trio[gone].engine.runtime.raise_nospace()
     trio.run(1.0)
     leader = trio[trio.leader()]

@@ -63,23 +63,13 @@ class Quota:
     """The backend quota.
 
     A negative `bytes_max` means no limit. A `bytes_max` of 0 selects the default of 2 GiB.
-
-    Attributes:
-        configured_bytes: The quota that the operator has set, or the default.
-        bytes_max: The quota in force, which the server lowers while its disk is nearly full.
     """
 
-    __slots__ = ("bytes_max", "configured_bytes")
+    __slots__ = ("bytes_max",)
 
     def __init__(self, bytes_max: int) -> None:
-        self.configured_bytes = self.bytes_max = (
-            QUOTA_BYTES_DEFAULT if bytes_max == 0 else bytes_max
-        )
+        self.bytes_max = QUOTA_BYTES_DEFAULT if bytes_max == 0 else bytes_max
 
     def headroom_bytes(self, in_use_bytes: int) -> int:
         """Return the bytes left under the quota, or NO_LIMIT_BYTES if there is no limit."""
         return NO_LIMIT_BYTES if self.bytes_max < 0 else self.bytes_max - in_use_bytes
-
-    def may_clear_alarm(self, in_use_bytes: int) -> bool:
-        """Return whether usage is low enough to clear a NOSPACE alarm automatically."""
-        return self.bytes_max < 0 or in_use_bytes < self.bytes_max * CLEAR_SHARE

@@ -1,11 +1,14 @@
 """Decides whether the leader should transfer its leadership, and to which voter.
 
-1. A leader with a degraded disk chooses a voter whose disk is several times faster.
-2. Any other leader chooses a healthy voter with a higher priority, unless an operator has moved the
+1. A leader with a full disk chooses a voter that has room. It may be unable to send a snapshot, and
+   its successor may reach a quorum with room that it does not reach itself.
+2. A leader with a degraded disk chooses a voter whose disk is several times faster.
+3. Any other leader chooses a healthy voter with a higher priority, unless an operator has moved the
    leadership recently.
 
-Leadership cannot oscillate between the rules: rule 2 only raises the leader's priority, it demands
-a faster disk than rule 1 tolerates, and it skips a member that rule 1 has recently replaced.
+Leadership cannot oscillate between the rules: no rule chooses a full disk, rule 3 only raises the
+leader's priority, it demands a faster disk than rule 2 tolerates, and it skips a member that rule 2
+has recently replaced.
 
 This module is deterministic and does no I/O. `leadership` collects the reports and starts the
 transfer.
@@ -17,6 +20,7 @@ from typing import NamedTuple
 from petcd.server.autopilot.disk_health import SLOW_S
 from petcd.wire.member_report import LeadershipReport
 
+FULL_DISK = "leave-full-disk"
 SLOW_DISK = "leave-slow-disk"
 PRIORITY = "prefer-priority"
 
@@ -29,7 +33,7 @@ SLOWER = 2
 
 HELD = "the member is in a hold-down period"
 MOVED = "an operator moved the leadership recently"
-UNAVAILABLE = "the member is shutting down or has a CORRUPT alarm"
+UNAVAILABLE = "the member is shutting down, or has a CORRUPT alarm or a full disk"
 BEHIND = "the member has not caught up"
 DISCONNECTED = "the member is not connected to enough voters"
 UNMEASURED = "the member has not measured its disk yet"
@@ -49,7 +53,7 @@ class Choice(NamedTuple):
     """The result of `choose`.
 
     Attributes:
-        action: `SLOW_DISK` or `PRIORITY` for a transfer, or "" if the leader should stay.
+        action: `FULL_DISK`, `SLOW_DISK` or `PRIORITY`, or "" if the leader should stay.
         voter: The next leader. If the leader should stay, the voter that `reason` is about, if any.
         reason: Why the leader should change or stay. Empty if no other leader would be better.
     """
@@ -64,13 +68,20 @@ class Choice(NamedTuple):
         return self.action == PRIORITY or self.reason in (UNMEASURED, SLOW)
 
 
-def choose(leader: Voter, followers: Sequence[Voter], quorum: int, is_degraded: bool) -> Choice:
+def choose(
+    leader: Voter, followers: Sequence[Voter], quorum: int, is_degraded: bool, *, is_full: bool
+) -> Choice:
     """Choose the next leader among `followers`, the voters that have reported recently.
 
-    `is_degraded` is whether the leader's disk has been slow for a while.
+    `is_degraded` is whether the leader's disk has been slow for a while, and `is_full` whether it
+    has no room.
     """
     ranked = sorted(followers, key=lambda voter: (-voter.report.priority, voter.id))
     everyone = [leader, *ranked]
+    if is_full:
+        for voter in ranked:
+            if not _obstacle(voter, everyone, quorum):
+                return Choice(FULL_DISK, voter, "the leader's disk is full")
     if is_degraded:
         for voter in ranked:
             if not _obstacle(voter, everyone, quorum) and _is_much_faster(voter, leader):

@@ -144,7 +144,7 @@ class BackupService:
                 backup=directory.path,
                 snap=snap,
                 wal=wal,
-                is_low=lambda: self._runtime.disk_quota <= self._runtime.in_use_bytes,
+                is_low=lambda: not self._runtime.disks.has_room,
             ),
         )
         self._capture = Capture(engine, environment, self)

@@ -24,7 +24,7 @@ class DiskSizes:
         self._paths = {DATA: snap, WAL: wal}
         if config.backup is not None:
             self._paths[BACKUP] = config.backup.directory
-        self._quota_bytes = Quota(config.quota_backend_bytes).configured_bytes
+        self._quota_bytes = Quota(config.quota_backend_bytes).bytes_max
         self._wal_segments = config.max_wals
         self._has_holes: dict[int, bool] = {}  # by device
 

@@ -1,6 +1,6 @@
-"""Keeps the reserves of the database and the WAL complete, and tells when the disk is full.
+"""Keeps the reserves of the database and the WAL complete, and tells the state of the disks.
 
-`petcd.storage.reserve` explains the reserves, and `petcd.server.space_quota` what a full disk means
+`petcd.storage.reserve` explains the reserves, and `petcd.server.space_alarm` what a full disk means
 for the cluster. While the data grows, a disk also counts as full if it lacks a margin of at most
 64 MiB or 5% of the disk. It stays full until the reserve and the margin fit again.
 """
@@ -9,77 +9,96 @@ from functools import partial
 from typing import Final
 
 from petcd.api.tasks import Tasks
-from petcd.core.mvcc.store import Store
+from petcd.core.member import Member
 from petcd.server.durability.committer import Committer
 from petcd.server.durability.long_jobs import LongJobs
+from petcd.server.observability.conditions import end_condition
+from petcd.server.observability.log import LogLines
 from petcd.storage.backend import Backend
-from petcd.storage.reserve import Reserve
+from petcd.storage.disk_space import DiskState
+from petcd.storage.reserve import MARGIN_PART, Reserve
 
-FULL: Final = 1  # The disk quota that no data fits. In a member's report, 0 means "unknown".
 # The reserves grow in steps of this part of their size, so most checks need no disk access.
 GROWTH_PART: Final = 32
 # The files are also looked at after this many checks, because an operator may have deleted them.
 CHECKS_MAX = 20
 # New data of this part of the working space causes a check, because new keys need more reserve.
 BURST_PART: Final = 16
-# That check also asks the disk for a margin of this part, so that a growing database usually stops
-# before a write fails. On a copy-on-write file system without a free block, LMDB's next write to
-# its mapped lock file would kill the process.
-MARGIN_PART: Final = 2
+WARNING_INTERVAL_S: Final = 600.0
+_FULL: Final = "this member's disk has no room for more data"
+_ADVICE: Final = "enlarge the disk or its limit, or delete keys and compact; then defragment"
+_SNAPSHOT_ADVICE: Final = "free enough disk space for a copy of the leader's database"
 
 
 class Reserves:
-    """The two reserves of one member. All methods run on the loop thread."""
+    """The two reserves of one member. All methods run on the loop thread.
+
+    Attributes:
+        state: The state of the member's disks after the last Raft cycle. Any thread may read it.
+    """
 
     def __init__(
         self,
         *,
-        store: Store,
+        member: Member,
         backend: Backend,
         wal_reserve: Reserve,
         committer: Committer,
         jobs: LongJobs,
         tasks: Tasks,
+        log: LogLines,
     ) -> None:
-        self._store = store
+        self.state = DiskState.OK
+        self._member = member
         self._backend = backend
         self._wal = wal_reserve
         self._committer = committer
         self._jobs = jobs
         self._tasks = tasks
+        self._log = log
         self._is_keeping = False
         self._due_bytes = 0  # the size of the data that causes the next check
         self._checks = 0  # since the last allocation
+        self._refused_index = 0  # of the last snapshot that did not fit
+        self._warned_s: float | None = None
 
-    def disk_quota(self) -> int:
-        """Return the size of the data at which this member's disks are full.
+    def snapshot_refused(self, index: int) -> None:
+        """Record that the leader's snapshot at `index` did not fit on the disk."""
+        self._refused_index = index
 
-        The WAL cannot use the free pages of the database. It stays within the first half of its
+    @property
+    def _lacks_snapshot(self) -> bool:
+        return self._member.committed_index < self._refused_index
+
+    def _measure(self) -> DiskState:
+        """The WAL cannot use the free pages of the database. It stays within the first half of its
         reserve by deleting old segments, and needs the second half for the writes during an alarm.
         """
-        wal = self._wal
-        is_wal_full = wal.is_short and 2 * wal.size_bytes < wal.wanted_bytes
-        if is_wal_full or self._committer.stall is not None:
-            return FULL
-        return self._backend.disk_quota()
+        if self._committer.stall is not None or self._lacks_snapshot:
+            return DiskState.STALLED
+        is_wal_low = self._wal.is_short and 2 * self._wal.size_bytes < self._wal.wanted_bytes
+        return DiskState.LOW if is_wal_low or self._backend.is_low() else DiskState.OK
 
     def check_after_burst(self, in_use_bytes: int) -> None:
-        """Call `check` if the data has grown fast. Call this after each cycle."""
+        """Update `state`, and `check` if the data has grown fast. Call this after each cycle."""
+        self.state = self._measure()
         if in_use_bytes > self._due_bytes and not self._is_keeping:
             self.check()
 
-    def check(self, *, is_quota_lowered: bool = False) -> None:
+    def check(self) -> None:
         """Start allocating what the reserves lack. Space can return without any write."""
+        self.state = self._measure()
+        self._warn()
         in_use_bytes, working_bytes = self._backend.size_in_use(), self._backend.working_bytes()
         has_grown = in_use_bytes > self._due_bytes
         next_bytes = in_use_bytes + working_bytes // BURST_PART
         self._due_bytes = next_bytes if has_grown else min(self._due_bytes, next_bytes)
-        keys, key_bytes = self._store.live_key_sizes()
+        keys, key_bytes = self._member.store.live_key_sizes()
         reserve = self._backend.reserve
         margin_bytes = working_bytes // MARGIN_PART if has_grown or reserve.is_short else 0
         size_bytes = self._backend.reserve_bytes(keys=keys, key_bytes=key_bytes)
         self._checks += 1
-        is_due = margin_bytes > 0 or self._wal.is_short or is_quota_lowered
+        is_due = margin_bytes > 0 or self._wal.is_short or self.state != DiskState.OK
         is_due = is_due or self._checks >= CHECKS_MAX
         is_due = is_due or not reserve.wanted_bytes or reserve.size_bytes < reserve.wanted_bytes
         is_due = is_due or abs(size_bytes - reserve.wanted_bytes) > size_bytes // GROWTH_PART
@@ -91,3 +110,14 @@ class Reserves:
         await self._jobs.run(partial(self._wal.keep, self._backend.working_bytes() // 2))
         await self._jobs.run(partial(self._backend.keep_reserve, size_bytes, margin_bytes))
         self._is_keeping = False
+
+    def _warn(self) -> None:
+        now_s, warned_s = self._tasks.now_s(), self._warned_s
+        if self.state == DiskState.OK:
+            if warned_s is not None:
+                self._warned_s = None
+                end_condition(self._log, _FULL)
+        elif warned_s is None or now_s - warned_s >= WARNING_INTERVAL_S:
+            self._warned_s, advice = now_s, _SNAPSHOT_ADVICE if self._lacks_snapshot else _ADVICE
+            size_bytes = self._backend.size()
+            self._log.warn(_FULL, state=self.state.name, file_bytes=size_bytes, advice=advice)

@@ -101,11 +101,8 @@ CONDITIONS: dict[str, Condition] = {
     "failed to reopen the audit log; still writing to the old file": Condition(
         "audit_log_failing", "Let the member's user write the file, and send SIGHUP again."
     ),
-    "lowered the space quota, because the disk has little room for the database file": Condition(
-        "quota_lowered", shows=("quota_bytes", "configured_quota_bytes")
-    ),
-    "the database is outgrowing this member's disk; the other members have more room": Condition(
-        "disk_outgrown", shows=("file_bytes",)
+    "this member's disk has no room for more data": Condition(
+        "disk_outgrown", shows=("state", "file_bytes")
     ),
     "a disk is too small for a full space quota": Condition("disk_too_small", severity="setup"),
     "failed to scrub the database": _SCRUB,

@@ -1,24 +1,22 @@
 """How the size of the data (`storage.data_size`) relates to the pages of the file and to the disk.
 
 The pages that hold the data can be several times its size, so the quota alone does not keep the
-file on its disk. `FileSpace` finds two smaller quotas:
-
-* `disk_quota` is the size at which the disk is full. It exists only once the disk has refused
-  space (see `storage.reserve`), and follows from space that the member owns. `server.space_quota`
-  decides whether it applies.
-* `planned_quota` is an estimate that only makes the automatic compaction start early.
+file on its disk. `is_low` follows from space that the member owns (see `storage.reserve`), whereas
+`compaction_target` is an estimate that only makes the automatic compaction start early.
 """
 
 from typing import Final
 
 from petcd.storage.disk_space import NO_LIMIT, PACKED_RATIO_MAX, Disk, pages_bytes_max
-from petcd.storage.reserve import working_bytes
+from petcd.storage.reserve import MARGIN_PART, working_bytes
 
 # The size of a database without data. It is less than the pages of an empty LMDB or bbolt file.
 EMPTY_BYTES: Final = 16 << 10
-# The size of the disk never lowers the planned quota below this part of the quota. So little data
+# The size of the disk never lowers the target below this part of the quota. So little data
 # fills that many pages only if they are sparse or hold tombstones, which no compaction changes.
 _FLOOR_PART: Final = 3
+# Free pages of this part of a small file replace the margin, so that deleting keys can cure it.
+_SMALL_PART: Final = 10
 # The data is about half of the size of full pages, for the row sizes that suit LMDB least.
 _DENSITY_MIN: Final = 0.5
 # Full leaf pages are at most this multiple of their data, for rows of equal size.
@@ -126,17 +124,18 @@ class FileSpace:
         """Return the space that commits have without the disk: the free pages and the reserve."""
         return min(self.owned_bytes, self.limit_bytes) - self.live_bytes
 
-    def disk_quota(self) -> int:
-        """Return the size of the data that leaves as much space unused as a complete reserve.
+    def is_low(self, pending_bytes: int) -> bool:
+        """Return whether `pending_bytes` of data leave less unused than a reserve and its margin.
 
-        Free pages replace the reserve, so deleting keys cures a full disk although the file does
-        not shrink. A compaction may be unable to use the pages beside an open view, but then waits.
+        Free pages replace both, so deleting keys cures a full disk although the file does not
+        shrink. A compaction may be unable to use the pages beside an open view, but then waits.
         """
         end_bytes = min(self.owned_bytes, self.limit_bytes) if self.is_short else self.limit_bytes
-        left_bytes = end_bytes - self.live_bytes - self.reserve_bytes()
-        return max(1, self.in_use_bytes() + int(_DENSITY_MIN * left_bytes))
+        margin_bytes = min(self.working_bytes() // MARGIN_PART, self.file_bytes // _SMALL_PART)
+        pages_bytes = self.live_bytes + int(pending_bytes / _DENSITY_MIN)
+        return end_bytes - pages_bytes < self.reserve_bytes() + margin_bytes
 
-    def planned_quota(self, quota_bytes: int) -> int:
+    def compaction_target(self, quota_bytes: int) -> int:
         """Estimate the size of the data at which the disk is full, or has no room for a copy.
 
         The second limit never keeps the pages below `quota_bytes`, which etcd would allow too.

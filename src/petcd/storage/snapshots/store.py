@@ -39,7 +39,7 @@ from typing import IO, Any, Final, Protocol
 from petcd.storage.anchors import confirm
 from petcd.storage.backend import BUCKETS, Backend, View
 from petcd.storage.disk_space import FULL_ERRORS, DiskSpace
-from petcd.storage.errors import CopyFailed
+from petcd.storage.errors import CopyFailed, DiskFull
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import replace_database
 from petcd.storage.lmdb.pages import is_lmdb
@@ -348,6 +348,8 @@ class MemorySnapshots:
 
     def stage(self, body: Any, edit: Callable[[Backend], None]) -> Backend:
         """Load the snapshot's rows into a new store, which waits in `MemoryStore.staged`."""
+        if not self._backend.store.fits_snapshot:
+            raise DiskFull("memory", "the simulated disk has no room for a snapshot")
         staged = MemoryBackend()
         for bucket, rows in body.items():
             for key, value in rows:

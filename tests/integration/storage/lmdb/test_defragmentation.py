@@ -222,7 +222,7 @@ def test_sparse_pages_count_as_reusable_until_a_defragmentation(backend, value_b
     thin_out(backend, count)
     backend.space.file_bytes = backend.space.live_bytes  # as after the free pages have been reused
     assert backend.size_reusable() > 0.4 * backend.size_in_use()
-    estimate_bytes = backend.size_packed()
+    estimate_bytes = backend.space.packed_bytes()
     backend.defragment()
     assert backend.size() < estimate_bytes and backend.size_reusable() < 0.1 * backend.size_in_use()
 

@@ -1,5 +1,7 @@
 """Which messages the mailbox sends, queues and drops, and when."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from petcd.core.raft.kinds import MessageType
@@ -76,6 +78,7 @@ class Rig:
             snapshot_sender=NoSnapshots(),
             snapshot_receiver=NoSnapshots(),
             withholding=Withholding(self.member.membership),
+            disks=Mock(),
             failover=None,  # these tests contain no pre-vote and no refused port
             contradictions=Contradictions(lambda: 0.0, 1.0, lines),
             schedule_cycle=lambda: self.cycles.append(1),

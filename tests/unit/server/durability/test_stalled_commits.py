@@ -27,7 +27,6 @@ def test_the_alarm_comes_and_goes_with_the_stall(in_memory_cluster):
     assert engine.runtime.headroom_bytes <= 0 and engine.member.store.get(b"key")
     engine.storage.maintenance.export(lambda _, outcome: outcomes.append(outcome), None)
     assert isinstance(outcomes[0], NoSpace)
-    engine.runtime.raise_nospace()
     cluster.run(30.0)
     assert engine.member.alarms.nospace
     engine.opened.backend.store.unused_bytes = NO_LIMIT
@@ -39,7 +38,6 @@ def test_a_member_with_room_proposes_no_put_that_would_only_fill_the_wals(in_mem
     cluster = in_memory_cluster("a", "b", "c")
     cluster.run(5.0)
     stall(cluster, "a", "b")
-    cluster["a"].engine.runtime.raise_nospace()
     cluster.run(2.0)
     assert cluster["c"].engine.runtime.headroom_bytes == 0
 

@@ -1,4 +1,4 @@
-"""When the disk lowers the quota, and how free pages are reported."""
+"""When a disk is low, and how free pages are reported."""
 
 from random import Random
 
@@ -21,22 +21,22 @@ def space(data: int, live: int, total: int, free: int, file: int = 0) -> FileSpa
     return found
 
 
-def test_no_figure_of_the_disk_lowers_the_quota_before_the_disk_refuses_space() -> None:
-    assert space(data=1400, live=2800, total=3000, free=0).disk_quota() > QUOTA
+def test_no_figure_of_the_disk_makes_it_low_before_it_refuses_space() -> None:
+    assert not space(data=1400, live=2800, total=3000, free=0).is_low(100 * MB)
 
 
-@pytest.mark.parametrize(("file", "has_room"), [(2800, False), (2809, False), (2830, True)])
-def test_free_pages_replace_the_missing_part_of_the_reserve(file: int, has_room: bool) -> None:
+@pytest.mark.parametrize(("file", "has_room"), [(2800, False), (2850, False), (2860, True)])
+def test_free_pages_replace_the_margin_and_the_missing_reserve(file: int, has_room: bool) -> None:
     found = space(data=1400, live=2800, total=3000, free=0, file=file)
     found.owned_bytes -= 10 * MB
     found.is_short = True
-    assert (found.disk_quota() > found.in_use_bytes()) == has_room
+    assert found.is_low(0) != has_room and found.is_low(10 * MB)
 
 
 def test_a_limit_of_the_file_size_leaves_room_for_the_reserve() -> None:
     found = space(data=1400, live=2800, total=90_000, free=80_000)
     found.limit_bytes = 2850 * MB
-    assert 0 < found.disk_quota() < found.in_use_bytes()
+    assert found.is_low(0)
 
 
 def test_the_reserve_holds_a_tombstone_for_each_key_but_never_more_than_the_rows() -> None:
@@ -51,17 +51,17 @@ def test_the_reserve_holds_a_tombstone_for_each_key_but_never_more_than_the_rows
 
 def test_the_plan_leaves_room_for_a_copy_unless_the_pages_are_below_the_quota() -> None:
     crowded = space(data=1400, live=2800, total=6000, free=3000)
-    assert crowded.planned_quota(QUOTA) <= crowded.in_use_bytes()
-    assert space(data=1900, live=3800, total=20_000, free=15_000).planned_quota(QUOTA) > QUOTA
+    assert crowded.compaction_target(QUOTA) <= crowded.in_use_bytes()
+    assert space(data=1900, live=3800, total=20_000, free=15_000).compaction_target(QUOTA) > QUOTA
     random = Random(1)
     for _ in range(2000):
         live, total = random.randrange(1, 2000), random.randrange(1, 9000)
         found = space(random.randint(1, live), live, total, free=9000)
-        assert found.planned_quota(QUOTA) - found.in_use_bytes() >= QUOTA - found.live_bytes
+        assert found.compaction_target(QUOTA) - found.in_use_bytes() >= QUOTA - found.live_bytes
 
 
 def test_the_plan_follows_the_files_of_other_programs() -> None:
-    assert space(data=400, live=800, total=90_000, free=90).planned_quota(QUOTA) == 445 * MB
+    assert space(data=400, live=800, total=90_000, free=90).compaction_target(QUOTA) == 445 * MB
 
 
 def test_free_pages_count_as_the_data_that_they_held() -> None:

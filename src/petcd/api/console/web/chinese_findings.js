@@ -29,7 +29,7 @@ export const FINDINGS = {
   member_lagging: ["成员 {member} 落后集群 {entries} 条日志。", "刚启动的成员会自行追上。否则,请检查该成员的 CPU、磁盘和网络。"],
   slow_disk: ["成员 {member} 的 WAL 同步耗时 {latency},超过了心跳间隔 {heartbeat}(选举超时:{election})。", "请将数据目录移到更快或专用的磁盘,或在所有成员上调大 --heartbeat-interval 和 --election-timeout。"],
   slow_network: ["成员 {member} 到 {peer} 的往返耗时 {latency},超过了选举超时 {election} 的十分之一(心跳间隔:{heartbeat})。", "请检查网络和这两个成员的 CPU 负载。如果该延迟属于正常情况,请在所有成员上将 --heartbeat-interval 设为往返时间,并将 --election-timeout 设为其十倍以上。"],
-  quota_nearly_full: ["成员 {member} 的数据库已占配额的 {percent}%({size} / {quota},实际使用 {in_use},距写满:{left})。达到配额后,集群会拒绝写入。", "请使用 petcd usage 找出最大的前缀。删除键、压缩历史并整理碎片,或调大 --quota-backend-bytes。如果配额低于 --quota-backend-bytes 的值,请扩容磁盘。"],
+  quota_nearly_full: ["成员 {member} 的数据库已占配额的 {percent}%({size} / {quota},实际使用 {in_use},距写满:{left})。达到配额后,集群会拒绝写入。", "请使用 petcd usage 找出最大的前缀。删除键、压缩历史并整理碎片,或调大 --quota-backend-bytes。"],
   alarm_nospace: ["成员 {member} 触发了 NOSPACE 告警,集群会拒绝增加数据的写入。", "请删除键、压缩历史并整理碎片,或调大 --quota-backend-bytes(磁盘容量须足够)。如果磁盘已满,请先扩容或删除其他文件,然后运行 etcdctl alarm disarm。"],
   alarm_corrupt: ["成员 {member} 有 CORRUPT 告警,集群会拒绝写入。", "请保存每个成员的快照,替换哈希与多数成员不同的成员,然后运行 etcdctl alarm disarm。"],
   hash_mismatch: ["各成员在修订版本 {revision} 的数据不一致。以下成员的哈希与多数成员不同:{members}。", "请在其他成员仍满足法定人数时替换列出的每个成员,并保留其旧数据。如果列出了所有成员,请从备份或您信任的成员恢复集群。"],

@@ -29,6 +29,9 @@ class PeerEvents(Protocol):
         """A snapshot arrived. `snapshot` is the path of its file or, in the simulator, an in-memory
         object."""
 
+    def snapshot_refused(self, index: int) -> None:
+        """The disk had no room for the leader's snapshot at `index`."""
+
     def is_removed(self, member_id: int) -> bool:
         """Return whether `member_id` was removed from the cluster. The network rejects requests
         from removed members."""

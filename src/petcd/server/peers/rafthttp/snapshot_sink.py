@@ -25,6 +25,7 @@ from petcd.server.peers.rafthttp.http_errors import send_error
 from petcd.server.peers.rafthttp.incoming_file import IncomingFile
 from petcd.server.peers.rafthttp.messages import decode_message
 from petcd.server.peers.rafthttp.streams import MESSAGE_BYTES_MAX
+from petcd.storage.disk_space import NO_SPACE_ERRORS
 from petcd.storage.snapshots.page_copy import PREAMBLE
 from petcd.transport.http import Header, HttpResponder
 
@@ -145,6 +146,8 @@ class SnapshotSink:
             path, size = await self._save(index)
         except OSError as error:
             counters.snapshot_receives.failures += 1
+            if error.errno in NO_SPACE_ERRORS:
+                context.events.snapshot_refused(index)
             context.log.warn(
                 "failed to save incoming database snapshot", **fields, error=str(error)
             )

@@ -1,11 +1,6 @@
-"""From any NOSPACE state, deleting keys and running the commands of `petcd doctor` restores writes.
+"""The quota and other limits end in a NOSPACE alarm that can be cured.
 
-Each seed picks a workload, a limit, the security settings, the cluster size, and whether the keys
-are deleted before or after `doctor` prints its commands. `PETCD_NOSPACE_SEEDS=42` runs every pair
-of workload and limit, with and without TLS and authentication.
-
-A small disk is a tmpfs, which only root can mount; elsewhere those cases are skipped. A disk quota
-is a btrfs quota group, which also needs `mkfs.btrfs`.
+`test_disk_shortages.py` generates the cases of full disks. A btrfs quota group needs root.
 """
 
 import asyncio
@@ -24,7 +19,6 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from functools import partial
 from pathlib import Path
-from random import Random
 
 import pytest
 
@@ -36,16 +30,13 @@ from petcd.wire.maintenance import StatusResponse
 from testkit.clusters import Cluster
 from testkit.polling import wait_until
 from testkit.servers import Server
-from testkit.small_disks import CannotMount, fill, release, small_disk
+from testkit.small_disks import CannotMount, fill, small_disk
 from tests.support.tls.certificates import Authority, trusting
 from tests.support.tls.secure_members import SecureMember
 
 pytestmark = pytest.mark.timeout(300)
 
-SEEDS = int(os.environ.get("PETCD_NOSPACE_SEEDS", "7"))
-LIMITS = ("quota", "small disk", "disk with other files")
-QUOTA_BYTES = {"quota": 1_500_000, "small disk": 40_000_000, "disk with other files": 4_000_000}
-DISK_BYTES = {"small disk": 11 << 20, "disk with other files": 100 << 20}
+QUOTA_BYTES = 1_500_000
 
 
 class Site:
@@ -178,9 +169,8 @@ def _disk_with_quota(directory: Path) -> Iterator[Callable[[int], None]]:
         run(["umount", "-l", directory], check=True)
 
 
-def _start(stack: ExitStack, tmp_path: Path, count: int, limit: str, is_secure: bool) -> Cluster:
-    """The last two members get small disks, so with three members they receive no requests."""
-    flags = (f"--quota-backend-bytes={QUOTA_BYTES[limit]}", "--auto-compaction-retention=0")
+def _start(stack: ExitStack, tmp_path: Path, count: int, is_secure: bool) -> Cluster:
+    flags = (f"--quota-backend-bytes={QUOTA_BYTES}", "--auto-compaction-retention=0")
     flags += ("--heartbeat-interval=100", "--election-timeout=3000")
     authority, names = Authority(tmp_path), [f"m{n}" for n in range(count)]
     cluster = Cluster(
@@ -192,18 +182,9 @@ def _start(stack: ExitStack, tmp_path: Path, count: int, limit: str, is_secure: 
         ]
     )
     stack.callback(cluster.close)
-    for member in cluster.members[-2:] if limit != "quota" else ():
-        try:
-            stack.enter_context(small_disk(member.folder / "data", DISK_BYTES[limit]))
-        except CannotMount as error:
-            pytest.skip(str(error))
-        # So small a disk cannot hold the first WAL segment.
-        member.flags += (f"--wal-dir={member.folder / 'wal'}",)
     for member in cluster.members:
         member.spawn()
     asyncio.run(cluster.wait_healthy(120))
-    for member in cluster.members[-2:] if limit == "disk with other files" else ():
-        fill(member.folder / "data", 8 << 20)  # The member stops 5 MiB before the end.
     return cluster
 
 
@@ -222,13 +203,12 @@ def _run_commands(commands: list[str]) -> str:
     return ended.stdout + ended.stderr
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
-def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, seed: int) -> None:
-    workload, limit, random = WORKLOADS[seed % len(WORKLOADS)], LIMITS[seed % 3], Random(seed)
-    is_secure, count = seed % 2 == 0, random.choice((1, 3))
-    print(f"{workload.__name__}, {limit}, {count} members, secure: {is_secure}")
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, workload) -> None:
+    number = WORKLOADS.index(workload)
+    count = 3 if number % 3 == 1 else 1
     with ExitStack() as stack:
-        cluster = _start(stack, tmp_path, count, limit, is_secure)
+        cluster = _start(stack, tmp_path, count, is_secure=number % 2 == 0)
         site = Site(cluster.members[0], stack)
 
         def statuses() -> list[StatusResponse]:
@@ -237,11 +217,8 @@ def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, seed
 
         written = _fill(site, workload)
         wait_until(lambda: "NOSPACE" in site.run(etcdctl, "alarm", "list"))
-        # Right at the limit of the disk, the quota can be back already, so the data is compared.
-        in_use_bytes = max(each.dbSizeInUse for each in wait_until(statuses))
-        print(f"{written} writes, {in_use_bytes} bytes")
-        assert (in_use_bytes < 0.9 * QUOTA_BYTES[limit]) == (limit != "quota") and written >= 5
-        if random.random() < 0.5:
+        assert written >= 5
+        if number < len(WORKLOADS) // 2:
             commands = site.alarm_commands()
             _delete(site, workload)
         else:
@@ -257,14 +234,19 @@ def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, seed
 
 def test_writes_right_after_a_compaction_reuse_its_pages_on_a_full_disk(tmp_path: Path) -> None:
     with ExitStack() as stack:
-        (member,) = _start(stack, tmp_path, 1, "disk with other files", False).members
+        try:
+            disk = stack.enter_context(small_disk(tmp_path / "data", 100 << 20))
+        except CannotMount as error:
+            pytest.skip(str(error))
+        flags = (f"--wal-dir={tmp_path}/wal", "--auto-compaction-retention=0")
+        member = stack.enter_context(closing(Server("petcd", *flags, folder=tmp_path)))
+        asyncio.run(member.start())
         site = Site(member, stack)
         for _ in range(20):
             site.client.put("/junk/state", "x" * 100_000)
         revision = site.client.put("/junk/state", "").revision
         site.client.compact(1, physical=True)  # commits the writes
-        release(member.folder / "data")
-        fill(member.folder / "data", 400_000)
+        fill(disk, 400_000)
         site.client.compact(revision, physical=True)
         puts = [petcd.Put(_name(n), "x" * 4100) for n in range(80)]
         site.client.compact(site.client.transaction(then=puts).revision, physical=True)
@@ -279,7 +261,7 @@ def test_a_file_size_limit_raises_the_alarm_until_it_is_raised() -> None:
     """The limit holds the quota in pages, but not the pages of a full quota of data."""
     quota_bytes = 16_000_000
     flags = (f"--quota-backend-bytes={quota_bytes}", "--auto-compaction-retention=0")
-    flags += ("--backend-batch-limit=50",)  # The quota learns of new pages only at a commit.
+    flags += ("--backend-batch-limit=50",)  # The member learns of new pages only at a commit.
     with ExitStack() as stack:
         member = stack.enter_context(closing(Server("petcd", *flags)))
         asyncio.run(member.start())
@@ -288,8 +270,8 @@ def test_a_file_size_limit_raises_the_alarm_until_it_is_raised() -> None:
         written = _fill(site, _fifty_values)
         wait_until(lambda: "NOSPACE" in site.run(etcdctl, "alarm", "list"), member.log)
         status = site.client.maintenance.status()
-        # The writes during a slow commit take more pages, which lower the quota further.
-        assert status.quota_bytes < 0.8 * quota_bytes < 1.8 * status.database_bytes_in_use
+        assert 0.4 * quota_bytes < status.database_bytes_in_use < 0.9 * quota_bytes
+        assert status.quota_bytes == quota_bytes
         _limit_file_size(member, 20 * quota_bytes)
         site.client.maintenance.defragment()
         site.run(etcdctl, "alarm", "disarm")

@@ -1,0 +1,178 @@
+"""Only the leader raises the NOSPACE alarm for full disks, and only the leader clears it."""
+
+from dataclasses import replace
+
+import pytest
+
+from petcd.core.raft.types import MessageType
+from petcd.server.space_alarm import ALARM_PAUSE_S, Case, Facts, decide
+from petcd.storage.disk_space import DiskState
+from petcd.wire.maintenance import AlarmAction, AlarmType
+
+DATA_BYTES = 100_000
+OK, LOW, STALLED = DiskState
+
+
+def lagging_cluster(in_memory_cluster, **settings):
+    """Return a cluster, and a follower with `settings` that has raised an alarm it never sees."""
+    cluster = in_memory_cluster("a", "b", "c")
+    cluster.run(5.0)
+    cluster.put("a", b"key", bytes(DATA_BYTES))
+    cluster.run(1.0)
+    lagging = cluster[cluster.followers()[0]]
+    cluster.stop(lagging.name)
+    lagging.config = replace(lagging.config, **settings)
+    lagging.start()
+    cluster.run(5.0)
+    post = cluster.net.post
+
+    def post_unless_entries(sender, message):
+        if (message.to, message.type) != (lagging.id, MessageType.APP):
+            post(sender, message)
+
+    cluster.net.post = post_unless_entries
+    lagging.engine.runtime.raise_nospace()
+    cluster.run(1.0)
+    assert has_alarm(cluster) and not lagging.member.alarms.nospace
+    return cluster, lagging
+
+
+def has_alarm(cluster):
+    return cluster[cluster.leader()].member.alarms.nospace
+
+
+@pytest.mark.parametrize("quota_bytes", [0, -1, 2 * DATA_BYTES])
+def test_the_leader_clears_the_alarm_once_a_quorum_has_room(in_memory_cluster, quota_bytes):
+    cluster, lagging = lagging_cluster(in_memory_cluster, quota_backend_bytes=quota_bytes)
+    (other,) = {cluster[name] for name in cluster.followers()} - {lagging}
+    lagging.store.is_low = other.store.is_low = True
+    cluster.run(3 * ALARM_PAUSE_S)
+    assert has_alarm(cluster)
+    other.store.is_low = False
+    cluster.run(ALARM_PAUSE_S - 1.0)
+    assert has_alarm(cluster)
+    cluster.run(3.0)
+    assert not has_alarm(cluster)
+
+
+def test_the_alarm_stays_while_the_data_exceeds_the_configured_quota(in_memory_cluster):
+    cluster, _ = lagging_cluster(in_memory_cluster, quota_backend_bytes=DATA_BYTES)
+    cluster.run(3 * ALARM_PAUSE_S)
+    assert has_alarm(cluster)
+
+
+def test_an_alarm_that_is_raised_again_at_once_lasts_for_another_pause(in_memory_cluster):
+    cluster, lagging = lagging_cluster(in_memory_cluster)
+    cluster.run_until(lambda: not has_alarm(cluster), 2 * ALARM_PAUSE_S)
+    lagging.engine.runtime.propose_alarm(AlarmAction.ACTIVATE, AlarmType.NOSPACE)
+    cluster.run(ALARM_PAUSE_S - 1.0)
+    assert has_alarm(cluster)
+    cluster.run(2.0)
+    assert not has_alarm(cluster)
+
+
+@pytest.mark.parametrize(
+    ("voters", "changes", "case"),
+    [
+        ([LOW], {}, Case.DISKS_FULL),
+        ([OK, OK, STALLED], {}, Case.ROOM),
+        ([OK, OK, None], {"is_new_leader": True}, Case.ROOM),
+        ([OK, LOW, STALLED], {"is_new_leader": True}, Case.DISKS_FULL),
+        ([OK, OK, LOW, LOW], {}, Case.DISKS_FULL),
+        ([OK, LOW, None], {}, Case.DISKS_FULL),
+        ([OK, LOW, None], {"is_new_leader": True}, Case.AWAITING_VOTERS),
+        ([LOW, None, None], {}, Case.NO_QUORUM),
+        ([OK], {"quota_bytes": None}, Case.FOREIGN_ALARM),
+        ([OK], {"used_bytes": 90}, Case.QUOTA_FULL),
+    ],
+)
+def test_the_decision(voters, changes, case):
+    assert decide(Facts(voters, False, used_bytes=89, quota_bytes=100)._replace(**changes)) is case
+
+
+def started(in_memory_cluster, **settings):
+    """Return a cluster, its leader and its followers."""
+    cluster = in_memory_cluster("a", "b", "c", **settings)
+    cluster.run(5.0)
+    return cluster, *(cluster[name] for name in (cluster.leader(), *cluster.followers()))
+
+
+def cut_link(cluster, one, other):
+    cluster.net.wires.cut_links({(one.id, other.id), (other.id, one.id)}, cluster.loop.now_s)
+
+
+def test_one_full_disk_and_a_cut_link_to_a_follower_raise_no_alarm(in_memory_cluster):
+    cluster, leader, full, other = started(in_memory_cluster)
+    cut_link(cluster, full, other)
+    full.store.is_low = True
+    cluster.run(3 * ALARM_PAUSE_S)
+    assert leader.engine.runtime.disks.has_full_disk and full.engine.runtime.headroom_bytes > 0
+    assert leader.member.alarms.changes == 1
+
+
+def test_a_full_leader_yields_to_a_voter_that_reaches_a_quorum_with_room(in_memory_cluster):
+    cluster, full, unreached, other = started(in_memory_cluster)
+    cut_link(cluster, full, unreached)
+    cluster.run(5.0)
+    full.store.is_low = True
+    cluster.run(ALARM_PAUSE_S + 5.0)
+    assert cluster.leader() == other.name and not has_alarm(cluster)
+
+
+def test_a_priority_gives_a_full_member_no_leadership(in_memory_cluster):
+    cluster, leader, full, _ = started(in_memory_cluster)
+    cluster.stop(full.name)
+    full.config, full.store.is_low = replace(full.config, leader_priority=2), True
+    full.start()
+    term = leader.member.term
+    cluster.run(30.0)
+    assert leader.member.term == term
+
+
+def test_a_member_reports_without_waiting_for_a_heartbeat(in_memory_cluster):
+    cluster, leader, *followers = started(in_memory_cluster)
+    cluster.net.dropped_kinds = {MessageType.HEARTBEAT}
+    cluster.run(0.1)
+    for each in followers:
+        each.store.is_low = True
+    cluster.put(leader.name, b"key", b"")
+    cluster.run(0.1)
+    assert has_alarm(cluster)
+
+
+def test_a_member_whose_snapshot_does_not_fit_has_no_room(in_memory_cluster):
+    settings = {"snapshot_count": 5, "snapshot_catchup_entries": 1}
+    cluster, leader, stuck, full = started(in_memory_cluster, **settings)
+    cluster.stop(stuck.name)
+    for _ in range(30):
+        cluster.put(leader.name, b"key", b"")
+        cluster.run(0.1)
+    stuck.store.fits_snapshot = False
+    stuck.start()
+    cluster.run(5.0)
+    assert stuck.engine.storage.reserves.state is STALLED and not has_alarm(cluster)
+    full.store.is_low = True
+    cluster.run(3 * ALARM_PAUSE_S)
+    assert [alarm.memberID for alarm in leader.member.alarms.get()] == [stuck.id]
+    assert leader.engine.runtime.quota_bytes == full.engine.runtime.quota_bytes == 2 << 30
+    stuck.store.fits_snapshot = True
+    cluster.run_until(lambda: not has_alarm(cluster), 4 * ALARM_PAUSE_S)
+
+
+def test_a_member_that_does_not_report_has_room_and_keeps_its_alarm(in_memory_cluster):
+    cluster, _, old, full = started(in_memory_cluster)
+    old.engine.runtime.disks.describe = lambda message: None
+    old.store.is_low = full.store.is_low = True
+    cluster.run(5.0)
+    assert not has_alarm(cluster)
+    old.engine.runtime.raise_nospace()
+    cluster.run(3 * ALARM_PAUSE_S)
+    assert has_alarm(cluster)
+
+
+def test_the_report_for_the_last_release_shows_a_full_disk(in_memory_cluster):
+    cluster, leader, full, _ = started(in_memory_cluster)
+    full.store.is_low = True
+    cluster.run(1.0)
+    assert full.engine.retention.report().disk_quota_bytes == 1
+    assert leader.engine.retention.report().disk_quota_bytes > 1 << 40
