@@ -518,6 +518,18 @@ def test_a_member_without_a_member_list_must_report_its_log(
     assert asyncio.run(peers._query(client, *infos(2), 7, timeline)).state.name == expected
 
 
+@pytest.mark.parametrize(("reports", "expected"), [(True, "REPAIRING"), (False, "UNKNOWN")])
+def test_a_repairing_member_must_report_its_log(reports, expected, monkeypatch):
+    client = Peers(monkeypatch, peers)
+    monkeypatch.setattr(peers, "_accepts", AsyncMock(return_value=True))
+    client.serve(f"{url(2)}/members", b"this member is repairing its corrupt database\n", 503)
+    report = MemberReport(position=PositionReport(term=2, index=50, is_repairing=True))
+    client.serve(url(2) + REPORT_PATH, report.encode(), 200 if reports else 503)
+    timeline = timeline_in(MemoryBackend(), cluster_id=7, member_id=1)
+    peer = asyncio.run(peers._query(client, *infos(2), 7, timeline))
+    assert (peer.state.name, peer.position) == (expected, (2, 50) if reports else None)
+
+
 @needs_root
 def test_a_user_with_only_group_access_can_recover(make):
     site = make()

@@ -11,6 +11,7 @@ from petcd.server import retention
 from petcd.server.durability import auto_compaction
 from petcd.server.durability.backup_holds import STALLED_S_MAX
 from petcd.server.membership import publication
+from petcd.server.peers.peer_table import PeerTable
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.maintenance import AlarmAction, AlarmType
 from petcd.wire.v2request import Request
@@ -177,6 +178,17 @@ def test_catching_up_does_not_count_as_growth(load):
 def test_a_retention_on_a_follower_prevents_early_compaction(load):
     run = load("abc")
     run.restart(run.cluster.followers()[0], auto_compaction_retention="12h")
+    run.run(400, fills_s=400)
+    assert run.compacted == 0
+
+
+def test_a_member_that_started_during_the_survey_prevents_early_compaction(load, monkeypatch):
+    async def without_one_member(table, sections):
+        survey = await refresh(table, sections)
+        return survey._replace(reports=dict([*survey.reports.items()][1:]))
+
+    run, refresh = load("abc"), PeerTable.refresh
+    monkeypatch.setattr(PeerTable, "refresh", without_one_member)
     run.run(400, fills_s=400)
     assert run.compacted == 0
 
