@@ -26,15 +26,18 @@ from petcd.doctor.steps import (
     RESTART,
     START,
     STOP,
+    Command,
+    Kind,
+    Step,
     backup_words,
     change_description,
     edit_settings,
+    in_image,
     on,
     set_join,
     setting,
 )
 from petcd.doctor.survey import Surveyed, has_room_for_copy
-from petcd.wire.doctor import Step
 
 
 def commands_for(situation: Situation, found: Found) -> list[Step]:
@@ -50,10 +53,10 @@ def _on_each_host(situation: Situation, found: Found) -> list[Step]:
     return steps
 
 
-def _host_commands(member: Surveyed, found: Found) -> list[str]:
+def _host_commands(member: Surveyed, found: Found) -> list[Command | str]:
     match found.code:
         case "member_disk_full":
-            return [LOG, _free_space(member), "df -i", START]
+            return [LOG, _free_space(member), in_image("df -i"), START]
         case "member_data_displaced" | "member_disk_failed":
             return [LOG, _free_space(member), START]
         case "member_not_started":
@@ -62,11 +65,11 @@ def _host_commands(member: Surveyed, found: Found) -> list[str]:
             return ["systemctl enable etcd"]
         case "member_restarting" if member.has_crashed_often:
             record = f"{setting(member, 'data-dir')}/{CRASHES_FILE}"
-            return [LOG, KERNEL_LOG, f"rm -f {record}  # once the cause is corrected"]
+            return [LOG, KERNEL_LOG, in_image(f"rm -f {record}  # once the cause is corrected")]
         case "member_restarting":
             return [LOG, KERNEL_LOG, "systemctl cat etcd", START]
         case "member_repaired":
-            return [KERNEL_LOG, f"rm -f {setting(member, 'data-dir')}/{REPAIRS_FILE}"]
+            return [KERNEL_LOG, in_image(f"rm -f {setting(member, 'data-dir')}/{REPAIRS_FILE}")]
         case "member_tls_failed":
             return [LOG, LISTENERS, *_list_file(member, "cert-file")]
         case "peer_tls_failed":
@@ -86,11 +89,11 @@ def _host_commands(member: Surveyed, found: Found) -> list[str]:
         case "clock_drift":
             return ["date -u", "timedatectl set-ntp true"]
         case "version_skew":
-            return ["etcd --version"]
+            return [in_image("etcd --version")]
     return _storage_commands(member, found)
 
 
-def _storage_commands(member: Surveyed, found: Found) -> list[str]:
+def _storage_commands(member: Surveyed, found: Found) -> list[Command | str]:
     match found.code:
         case "member_data_outdated" | "disk_outgrown":
             return [_free_space(member)]
@@ -106,13 +109,18 @@ def _storage_commands(member: Surveyed, found: Found) -> list[str]:
         case "offsite_copy_missing" | "offsite_copy_stale" if _lacks_rclone(member):
             return ["apt-get install -y rclone  # or with this host's package manager"]
         case "backup_verification_incomplete":
-            return ["df -h"]
+            return [in_image("df -h")]
         case "inodes_exhausted" if "path" in found.params:
             volume = quote(found.params["path"])
-            return [f"df -i {volume}", f"du --inodes -xS {volume} | sort -n | tail -n 5"]
+            return [
+                in_image(f"df -i {volume}"),
+                in_image(f"du --inodes -xS {volume} | sort -n | tail -n 5"),
+            ]
         case "data_set_aside":
             directory = setting(member, "data-dir")
-            return [f"du -sh {directory}/{quote(path)}" for path in member.disks.set_aside]
+            return [
+                in_image(f"du -sh {directory}/{quote(path)}") for path in member.disks.set_aside
+            ]
     return [LOG]
 
 
@@ -121,22 +129,22 @@ def _lacks_rclone(member: Surveyed) -> bool:
     return bool(backup and backup.remote and backup.remote.failure == "cannot run rclone")
 
 
-def _free_space(member: Surveyed, flag: str = "data-dir") -> str:
+def _free_space(member: Surveyed, flag: str = "data-dir") -> Command:
     path = member.settings.get(flag)
-    return f"df -h {quote(path)}" if path else "df -h"
+    return in_image(f"df -h {quote(path)}") if path else in_image("df -h")
 
 
-def _list_file(member: Surveyed, flag: str) -> list[str]:
+def _list_file(member: Surveyed, flag: str) -> list[Command]:
     path = member.settings.get(flag)
-    return [f"ls -l {quote(path)}"] if path else []
+    return [in_image(f"ls -l {quote(path)}")] if path else []
 
 
-def _repair_peer_tls(member: Surveyed) -> list[str]:
+def _repair_peer_tls(member: Surveyed) -> list[Command]:
     """A member reloads its certificates by itself, but its listen URLs only at a restart."""
     urls = member.settings.get("listen-peer-urls", "").split(",")
     is_plain = all(url.startswith("http:") for url in urls)
     if is_plain and any(url.startswith("https:") for url in member.peer_urls):
-        return [f"{edit_settings(member)}  # use https:// in listen-peer-urls", RESTART]
+        return [edit_settings(member).noted("use https:// in listen-peer-urls"), RESTART]
     return _list_file(member, "peer-cert-file")
 
 
@@ -149,7 +157,7 @@ def _start_exited_member(situation: Situation, found: Found) -> list[Step]:
 def _reach_backup_directory(situation: Situation, found: Found) -> list[Step]:
     steps = []
     for each in situation.affected(found):
-        shown = f"ls -ld {setting(each, 'backup-dir')}", _free_space(each, "backup-dir")
+        shown = in_image(f"ls -ld {setting(each, 'backup-dir')}"), _free_space(each, "backup-dir")
         steps += on([each], *shown, *repairs.repair_backup_directory(situation, found, each))
     return steps
 
@@ -157,7 +165,7 @@ def _reach_backup_directory(situation: Situation, found: Found) -> list[Step]:
 def _add_removed_member(situation: Situation, found: Found) -> list[Step]:
     """The description decides whether the endpoint's member belongs to the cluster."""
     steps = _on_each_host(situation, found)
-    return [*steps, Step(command=APPLY)] if situation.survey.is_installed else steps
+    return [*steps, Step(APPLY)] if situation.survey.is_installed else steps
 
 
 def _start_members(situation: Situation, found: Found) -> list[Step]:
@@ -183,7 +191,7 @@ def _start_unlisted_members(situation: Situation, found: Found) -> list[Step]:
     missing = sorted(known - {each.id for each in members})
     if not missing:
         return on(members, LOG)
-    return [Step(host=f"{member_id:x}", command=START) for member_id in missing]
+    return [Step(START, f"{member_id:x}") for member_id in missing]
 
 
 def _mount_data_volume(situation: Situation, found: Found) -> list[Step]:
@@ -217,7 +225,7 @@ def _verify_backup(situation: Situation, found: Found) -> list[Step]:
     steps = situation.save_snapshots(found.about)[:1]
     for each in found.about:  # Each host may have its own backup directory.
         words = "" if situation.survey.is_installed else f" {backup_words(each)}"
-        steps += on([each], f"petcd backup verify{words}")
+        steps += on([each], in_image(f"petcd backup verify{words}"))
     return steps
 
 
@@ -248,7 +256,7 @@ def _inspect_handshake(situation: Situation, found: Found) -> list[Step]:
     own_certificate = dict(situation.options.variables).get("ETCDCTL_CERT")
     if not (own_certificate and found.member.rejects_client):
         return _on_each_host(situation, found)
-    dates = Step(command=f"openssl x509 -noout -issuer -dates -in {quote(own_certificate)}")
+    dates = Step(Command(f"openssl x509 -noout -issuer -dates -in {quote(own_certificate)}"))
     return [dates, *on([found.member], LOG, *_list_file(found.member, "trusted-ca-file"))]
 
 
@@ -272,7 +280,7 @@ def _has_certificates_from_init(member: Surveyed) -> bool:
 def _renew_client_certificate(situation: Situation, found: Found) -> list[Step]:
     if situation.survey.is_installed:
         return change_description("--renew --all")
-    return [Step(command='openssl x509 -noout -subject -dates -in "${CLIENT_CERT_FILE:?}"')]
+    return [Step(Command('openssl x509 -noout -subject -dates -in "${CLIENT_CERT_FILE:?}"'))]
 
 
 def _enable_backup(situation: Situation, found: Found) -> list[Step]:
@@ -287,7 +295,7 @@ def _align_settings(situation: Situation, found: Found) -> list[Step]:
         # It completes a CA rotation, and restarts no member.
         files = " and ".join(setting(found.member, flag.removeprefix("--")) for flag in flags)
         note = f"it keeps a CA that was added by hand, so compare {files} with the other hosts' too"
-        return [Step(command=f"{APPLY}; {note}")]
+        return [Step(Command(f"{APPLY.text}; {note}", Kind.APPLY))]
     return on([found.member], edit_settings(found.member), RESTART)  # One restart at a time.
 
 
@@ -320,7 +328,7 @@ def _add_voters(situation: Situation, found: Found) -> list[Step]:
     if survey.is_installed:
         return change_description("--member NAME=ADDRESS")
     yaml = '"${ETCD_CONFIG_FILE:?}"' if "config-file" in survey.members[0].settings else ""
-    return [Step(host="a new member", command=each) for each in (set_join(survey, yaml), START)]
+    return [Step(each, "a new member") for each in (set_join(survey, yaml), START)]
 
 
 _RULES: dict[str, Callable[[Situation, Found], list[Step]]] = {

@@ -19,18 +19,20 @@ from petcd.doctor.repairs import stop_confirmed_cluster, stop_leaking_process
 from petcd.doctor.situation import Situation
 from petcd.doctor.steps import (
     APPLY,
+    DISCARD_EDITS,
     RESTART,
     SLOW_ETCDCTL,
     START,
     STOP,
     Fallback,
+    Step,
     change_description,
     edit_settings,
+    in_image,
     on,
     setting,
 )
 from petcd.doctor.survey import HEALTHY, Survey, Surveyed
-from petcd.wire.doctor import Step
 
 _TOLERANT_VOTERS_MIN = 3
 
@@ -83,7 +85,7 @@ def _restore_copied_backup(situation: Situation, found: Found) -> Fallback:
 def _finish_rollout(situation: Situation, found: Found) -> Fallback:
     if not situation.survey.is_installed:
         return Fallback()
-    return Fallback("If a host has missed a renewal or a CA rotation", [Step(command=APPLY)])
+    return Fallback("If a host has missed a renewal or a CA rotation", [Step(APPLY)])
 
 
 def _choose_history(situation: Situation, found: Found) -> Fallback:
@@ -104,7 +106,7 @@ def _install_again(situation: Situation, found: Found) -> Fallback:
         f"If the files or the data volume of {found.member.name} are lost or new, or an edit of "
         "its settings on the host is the cause"
     )
-    return Fallback(condition, [Step(command=APPLY.replace("apply", "apply --discard-edits"))])
+    return Fallback(condition, [Step(DISCARD_EDITS)])
 
 
 def _renew_all_certificates(situation: Situation, found: Found) -> Fallback:
@@ -166,7 +168,7 @@ def _current_revision(situation: Situation, at: Surveyed) -> str:
     if situation.survey.is_installed and at.state.revision:
         return str(at.state.revision)
     (status,) = situation.call_member(at, "etcdctl endpoint status -w fields")
-    return f'"$({status.command} | awk \'/^"Revision"/ {{print $3}}\')"'
+    return f'"$({status.command.text} | awk \'/^"Revision"/ {{print $3}}\')"'
 
 
 def _start_new_backup(situation: Situation, found: Found) -> Fallback:
@@ -181,7 +183,7 @@ def _start_new_backup(situation: Situation, found: Found) -> Fallback:
     steps = []
     for name in sorted(timelines):
         new_name = f"{name}.old-{situation.stamp}"
-        steps += on([each], f"mv {directory}/{quote(name)} {directory}/{quote(new_name)}")
+        steps += on([each], in_image(f"mv {directory}/{quote(name)} {directory}/{quote(new_name)}"))
     ends = ", ".join(f"{backup.history.label}: {backup.history.revision}" for backup in backups)
     return Fallback(f"If the running cluster has the right data (last revisions: {ends})", steps)
 

@@ -7,13 +7,19 @@ correction on the host becomes the fallback.
 
 from collections.abc import Sequence
 
-from petcd.doctor.steps import EDIT, KEEP_RUNNING, RESTART, Fallback
-from petcd.wire.doctor import Step
+from petcd.doctor.steps import (
+    DISCARD_EDITS,
+    Command,
+    Fallback,
+    Kind,
+    Step,
+)
 
 _CORRECTED_ON_HOST = "you have corrected the settings on the host itself"
-_APPLY_SETTINGS = (
-    "petcd apply --discard-edits  # on the admin machine; first correct a wrong value, or keep a "
-    "host's own value, with petcd init --set"
+_APPLY_SETTINGS = Command(
+    f"{DISCARD_EDITS.text}; first correct a wrong value, or keep a host's own value, with "
+    "petcd init --set",
+    Kind.APPLY,
 )
 
 
@@ -27,15 +33,15 @@ def for_installed_hosts(commands: list[Step], fallback: Fallback) -> tuple[list[
     others = [step for step in commands if step not in edits + restarts]
     if restarts:
         fallback = Fallback(f"If {_CORRECTED_ON_HOST}", restarts)
-        others = [step for step in others if step.command != KEEP_RUNNING]
-    elif any(step.command == KEEP_RUNNING for step in others):
+        others = [step for step in others if step.command.kind is not Kind.KEEP_RUNNING]
+    elif any(step.command.kind is Kind.KEEP_RUNNING for step in others):
         return others, fallback
-    return [*others, Step(command=_APPLY_SETTINGS)], fallback
+    return [*others, Step(_APPLY_SETTINGS)], fallback
 
 
 def _edits(steps: Sequence[Step]) -> list[Step]:
-    return [step for step in steps if step.command.startswith(EDIT)]
+    return [step for step in steps if step.command.kind is Kind.EDIT]
 
 
 def _restarts(steps: Sequence[Step]) -> list[Step]:
-    return [step for step in steps if step.command == RESTART]
+    return [step for step in steps if step.command.kind is Kind.RESTART]

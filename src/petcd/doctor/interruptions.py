@@ -8,9 +8,8 @@ The exception is a cluster that serves the wrong history, whose quorum the advic
 """
 
 from petcd.doctor.findings import Found
-from petcd.doctor.steps import KEEP_RUNNING, RESTART, STOP, Fallback
+from petcd.doctor.steps import KEEP_RUNNING, Fallback, Kind, Step
 from petcd.doctor.survey import NO_LEADER, WAITING, Survey, Surveyed
-from petcd.wire.doctor import Step
 
 
 class Interruptions:
@@ -25,8 +24,7 @@ class Interruptions:
         if cause.check == "history":
             return steps  # They stop only members of a cluster without writes.
         return [
-            step if self._admit(cause, [step]) else Step(host=step.host, command=KEEP_RUNNING)
-            for step in steps
+            step if self._admit(cause, [step]) else Step(KEEP_RUNNING, step.host) for step in steps
         ]
 
     def limit_fallback(self, cause: Found, fallback: Fallback) -> Fallback:
@@ -36,7 +34,7 @@ class Interruptions:
         return Fallback()
 
     def _admit(self, cause: Found, steps: list[Step]) -> bool:
-        hosts = {step.host for step in steps if step.command in (STOP, RESTART)}
+        hosts = {step.host for step in steps if step.command.kind in (Kind.STOP, Kind.RESTART)}
         members = {each for each in self._survey.members if each.name in hosts}
         absent = self._interrupted | members
         if not all(self._is_dispensable(each, cause, absent) for each in members):

@@ -8,14 +8,18 @@ import re
 from collections.abc import Sequence
 from shlex import quote
 
-from petcd.doctor.steps import EDIT, ENVIRONMENT_FILE, KEEP_RUNNING, LOG, RESTART, STOP, Fallback
+from petcd.doctor.steps import (
+    KEEP_RUNNING,
+    Command,
+    Fallback,
+    Kind,
+    Step,
+)
 from petcd.doctor.survey import Survey, Surveyed
-from petcd.wire.doctor import Step
 
 _CHART_URL = re.compile(
     r"(?:https?://)?(([a-z0-9][a-z0-9-]*)-\d+)\.\2-members\.([a-z0-9-]+)\.svc\b"
 )
-_IN_IMAGE = ("df ", "du ", "etcd ", "ls ", "mv ", "petcd ", "rm ")
 
 
 def for_pods(
@@ -24,7 +28,7 @@ def for_pods(
     """Return the advice with the steps for pods converted, and the other steps unchanged."""
     if not any(_pod_of(survey, each) for each in survey.members):
         return commands, fallback
-    if any(step.command.startswith((STOP, "petcd init")) for step in fallback.steps):
+    if any(step.command.kind in (Kind.STOP, Kind.INIT) for step in fallback.steps):
         fallback = Fallback()
     return _convert(survey, commands), fallback._replace(steps=_convert(survey, fallback.steps))
 
@@ -47,31 +51,34 @@ def _convert(survey: Survey, steps: Sequence[Step]) -> list[Step]:
     for step in steps:
         member, new = members.get(step.host), step
         if step.host and (pod := _pod_of(survey, member)):
-            text = _for_whole_pod(steps, step.host, *pod)
             is_running = bool(member and member.facts)
-            new = Step(command=text or _kubectl(step.command, *pod, is_running=is_running))
-        if new not in converted and not step.command.startswith(("petcd init", "petcd apply")):
+            whole = _for_whole_pod(steps, step.host, *pod)
+            new = Step(whole or _kubectl(step.command, *pod, is_running=is_running))
+        if new not in converted and step.command.kind not in (Kind.INIT, Kind.APPLY):
             converted.append(new)
     return converted
 
 
-def _for_whole_pod(steps: Sequence[Step], host: str, namespace: str, pod: str) -> str:
-    """Return the command that replaces all steps of a host, or ""."""
-    commands = [step.command for step in steps if step.host == host]
-    if KEEP_RUNNING in commands:
-        return f"{KEEP_RUNNING} ({pod})"
-    if any(ENVIRONMENT_FILE in command or EDIT in command for command in commands):
+def _for_whole_pod(steps: Sequence[Step], host: str, namespace: str, pod: str) -> Command | None:
+    """Return the command that replaces all steps of a host, if there is one."""
+    kinds = {step.command.kind for step in steps if step.host == host}
+    if Kind.KEEP_RUNNING in kinds:
+        return Command(f"{KEEP_RUNNING.text} ({pod})", Kind.KEEP_RUNNING)
+    if Kind.EDIT in kinds or Kind.SET_JOIN in kinds:
         # The upgrade also restarts the pods.
-        return f"helm -n {namespace} list  # then change the values with helm upgrade"
-    return ""
+        listing = Command(f"helm -n {namespace} list", Kind.KUBERNETES)
+        return listing.noted("then change the values with helm upgrade")
+    return None
 
 
-def _kubectl(command: str, namespace: str, pod: str, *, is_running: bool) -> str:
-    kubectl = f"kubectl -n {namespace}"
-    if command == LOG:
-        return f"{kubectl} logs {pod} --tail=30"
-    if command == RESTART:
-        return f"{kubectl} delete pod {pod}"
-    if is_running and command.startswith(_IN_IMAGE):
-        return f"{kubectl} exec {pod} -- sh -c {quote(command)}"
-    return f"{kubectl} describe pod/{pod} pvc/data-{pod}"
+def _kubectl(command: Command, namespace: str, pod: str, *, is_running: bool) -> Command:
+    match command.kind:
+        case Kind.LOG:
+            arguments = f"logs {pod} --tail=30"
+        case Kind.RESTART:
+            arguments = f"delete pod {pod}"
+        case Kind.IN_IMAGE if is_running:
+            arguments = f"exec {pod} -- sh -c {quote(command.text)}"
+        case _:
+            arguments = f"describe pod/{pod} pvc/data-{pod}"
+    return Command(f"kubectl -n {namespace} {arguments}", Kind.KUBERNETES)

@@ -15,19 +15,19 @@ from petcd.doctor.findings import names
 from petcd.doctor.rebuilding import Rebuild, choose_rebuild
 from petcd.doctor.situation import Situation
 from petcd.doctor.steps import (
-    EDIT,
-    ENVIRONMENT_FILE,
     START,
     STOP,
+    Command,
     Fallback,
+    Step,
     backup_words,
+    edit_file,
     flags_of,
     on,
     set_join,
     setting,
 )
 from petcd.doctor.survey import Surveyed
-from petcd.wire.doctor import Step
 
 _SET_ASIDE = "etcdutl set-aside"
 _RECOVER_FLAGS = (
@@ -65,23 +65,23 @@ class Recovery:
     def _rejoin(self, member: Surveyed) -> list[Step]:
         return on([member], *self._configure_join(member), self._offline(_SET_ASIDE, member), START)
 
-    def _configure_join(self, member: Surveyed) -> list[str]:
+    def _configure_join(self, member: Surveyed) -> list[Command]:
         """Return the edits that a member needs before it can join without data."""
         flags = self._flags_of(member)
         yaml = setting(member, "config-file") if "config-file" in flags else ""
-        edit = EDIT + (yaml or ENVIRONMENT_FILE)
+        edit = edit_file(yaml)
         edits = []
         if "join" not in flags:
             edits.append(set_join(self._survey, yaml))
         if yaml and "trusted-ca-file" in flags and flags.isdisjoint(("join", "join-cert-file")):
             files = "join-cert-file and join-key-file to the root client certificate"
-            edits.append(f"{edit}  # set {files}, unless cert-file is valid for clients")
+            edits.append(edit.noted(f"set {files}, unless cert-file is valid for clients"))
         elif self._survey.has_auth and flags.isdisjoint(("join-user", "join-cert-file")):
             keys = "join-user: root and join-password-file"
             variables = "ETCD_JOIN_USER=root and ETCD_JOIN_PASSWORD_FILE"
-            edits.append(f"{edit}  # set {keys if yaml else variables}")
+            edits.append(edit.noted(f"set {keys if yaml else variables}"))
         if "discovery" in flags:
-            edits.append(f"{edit}  # remove the discovery settings")
+            edits.append(edit.noted("remove the discovery settings"))
         return edits
 
     def _flags_of(self, member: Surveyed) -> set[str]:
@@ -106,7 +106,9 @@ class Recovery:
         verify = self._offline("etcdutl verify --expect-lost", member)
         if self._survey.is_installed:
             return on([member], STOP, f"{verify}  # if this fails, start etcd again and stop here")
-        return on([member], STOP, f"{verify} || {{ {START}; false; }}  # if this fails, stop here")
+        return on(
+            [member], STOP, f"{verify} || {{ {START.text}; false; }}  # if this fails, stop here"
+        )
 
     def choose_history(self) -> Fallback:
         """Return the steps that leave only one history."""

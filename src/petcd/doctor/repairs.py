@@ -11,14 +11,13 @@ from urllib.parse import urlsplit
 
 from petcd.doctor.findings import Found
 from petcd.doctor.situation import Situation
-from petcd.doctor.steps import APPLY, LOG, Fallback, on
+from petcd.doctor.steps import APPLY, LOG, Command, Fallback, Step, in_image, on
 from petcd.doctor.survey import Survey, Surveyed
-from petcd.wire.doctor import Step
 
 LEAKED_CONNECTIONS_MIN = 30
 """A process with fewer connections to one member is never stopped."""
 _DENIED = os.strerror(errno.EACCES)
-_DISABLE = "systemctl disable --now etcd  # keeps the data"
+_DISABLE = Command("systemctl disable --now etcd  # keeps the data")
 
 
 def give_data_back(survey: Survey, member: Surveyed, error: str) -> list[str]:
@@ -37,10 +36,10 @@ def give_data_back(survey: Survey, member: Surveyed, error: str) -> list[str]:
 def repair_file(situation: Situation, found: Found) -> list[Step]:
     """Return the steps for `file_unusable`. `petcd apply` restores an installed file."""
     survey, each, path = situation.survey, found.member, found.params.get("path", "")
-    steps = on([each], f"ls -ld {quote(path)}" if path else LOG)
+    steps = on([each], in_image(f"ls -ld {quote(path)}") if path else LOG)
     config_file = each.settings.get("config-file", "")
     if survey.is_installed and path and os.path.dirname(path) == os.path.dirname(config_file):
-        return [*steps, Step(command=APPLY)]
+        return [*steps, Step(APPLY)]
     return steps + on([each], *give_data_back(survey, each, " ".join(found.details)))
 
 
@@ -58,7 +57,7 @@ def show_leaking_process(situation: Situation, found: Found) -> list[Step]:
     if not (client := found.params.get("source")):
         return on([found.member], LOG, "systemctl show etcd -p LimitNOFILE")
     count = "grep -o 'users:.*pid=[0-9]*' | sort | uniq -c | sort -n | tail -n 3"
-    return [Step(host=client, command=f"{_connections_to(found.member)} | {count}")]
+    return [Step(Command(f"{_connections_to(found.member)} | {count}"), client)]
 
 
 def stop_leaking_process(situation: Situation, found: Found) -> Fallback:
@@ -69,7 +68,7 @@ def stop_leaking_process(situation: Situation, found: Found) -> Fallback:
     pid = f"awk '$1 >= {LEAKED_CONNECTIONS_MIN} {{print substr($2, 5)}}'"
     command = f"{_connections_to(found.member)} | {largest} | {pid} | xargs -r kill"
     condition = "If the process with the most connections is no proxy, and may be stopped"
-    return Fallback(condition, [Step(host=client, command=command)])
+    return Fallback(condition, [Step(Command(command), client)])
 
 
 def _connections_to(member: Surveyed) -> str:
@@ -83,7 +82,7 @@ def stop_older_cluster(situation: Situation, found: Found) -> list[Step]:
     """
     survey = situation.survey
     if survey.is_installed and (steps := _stops(survey, found)):
-        return [*steps, Step(command=APPLY)]
+        return [*steps, Step(APPLY)]
     return on(survey.members, LOG)
 
 
@@ -99,7 +98,7 @@ def _stops(survey: Survey, found: Found) -> list[Step]:
         return on([each for each in survey.members if sources_of(each, found.code)], _DISABLE)
     urls = {url for each in survey.members for url in sources_of(each, found.code)}
     hosts = sorted({url.partition("://")[2].rpartition(":")[0] for url in urls})
-    return [Step(host=host, command=_DISABLE) for host in hosts]
+    return [Step(_DISABLE, host) for host in hosts]
 
 
 def sources_of(member: Surveyed, code: str) -> list[str]:

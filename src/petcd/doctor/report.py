@@ -25,6 +25,7 @@ from petcd.doctor.interruptions import Interruptions
 from petcd.doctor.pods import for_pods
 from petcd.doctor.repetition import merge_groups, remove_repeated_evidence
 from petcd.doctor.situation import Situation
+from petcd.doctor.steps import Step
 from petcd.doctor.survey import (
     HEALTHY,
     UNKNOWN,
@@ -39,9 +40,9 @@ from petcd.wire.doctor import (
     FindingParam,
     MemberFacts,
     MemberHealth,
-    Step,
     Unchecked,
 )
+from petcd.wire.doctor import Step as StepMessage
 from petcd.wire.maintenance import StatusResponse
 
 _AVAILABILITY = ("quorum", "members")
@@ -82,15 +83,9 @@ def _explained(found: list[Found], survey: Survey, options: Options) -> list[Fin
     for group in groups:
         findings += _advised(group, situation, interruptions)
     if options.uses_sudo:
-        _add_sudo(findings)
+        for finding in findings:
+            finding.advice = sudo.in_text(finding.advice)
     return findings
-
-
-def _add_sudo(findings: list[Finding]) -> None:
-    for finding in findings:
-        finding.advice = sudo.in_text(finding.advice)
-        for step in (*finding.commands, *finding.fallback):
-            step.command = sudo.as_root(step.command)
 
 
 def own_findings(facts: MemberFacts) -> set[tuple[str, str]]:
@@ -167,16 +162,26 @@ def _advised(group: Group, situation: Situation, interruptions: Interruptions) -
     if situation.survey.is_installed:
         commands, fallback = for_installed_hosts(commands, fallback)
     commands, fallback = for_pods(situation.survey, commands, fallback)
-    addresses = {each.name: each.host for each in situation.survey.members}
-    for step in (*commands, *fallback.steps):
-        step.address = addresses.get(step.host, "")
-    cause = _message(group.cause, SETUP if group.cause.is_setup else INCIDENT, commands)
+    steps = _step_messages(commands, situation)
+    cause = _message(group.cause, SETUP if group.cause.is_setup else INCIDENT, steps)
     cause.fallback_if = fallback.condition
-    cause.fallback = list(fallback.steps)
-    return [cause, *(_message(effect, CONSEQUENCE, commands) for effect in group.effects)]
+    cause.fallback = _step_messages(fallback.steps, situation)
+    return [cause, *(_message(effect, CONSEQUENCE, steps) for effect in group.effects)]
 
 
-def _message(found: Found, kind: str, commands: list[Step]) -> Finding:
+def _step_messages(steps: Iterable[Step], situation: Situation) -> list[StepMessage]:
+    addresses = {each.name: each.host for each in situation.survey.members}
+    return [
+        StepMessage(
+            host=host,
+            command=sudo.for_step(command) if situation.options.uses_sudo else command.text,
+            address=addresses.get(host, ""),
+        )
+        for command, host in steps
+    ]
+
+
+def _message(found: Found, kind: str, commands: list[StepMessage]) -> Finding:
     names_member = found.about and "member" in found.params
     return Finding(
         code=found.code,

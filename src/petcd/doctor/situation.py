@@ -6,9 +6,8 @@ from shlex import quote
 
 from petcd.doctor.copies import Copies
 from petcd.doctor.findings import Found, Options
-from petcd.doctor.steps import SLOW_ETCDCTL, on
+from petcd.doctor.steps import SLOW_ETCDCTL, Command, Step, on
 from petcd.doctor.survey import Survey, Surveyed
-from petcd.wire.doctor import Step
 from petcd.wire.maintenance import AlarmType
 
 
@@ -53,7 +52,7 @@ class Situation:
         url = at.url if at.url_error else at.client_url
         variables = (("ETCDCTL_ENDPOINTS", url), *self.options.variables)
         prefix = "".join(f"{name}={quote(value)} " for name, value in variables if value)
-        return [Step(command=prefix + command) for command in commands]
+        return [Step(Command(prefix + command)) for command in commands]
 
     def save_snapshots(self, members: Sequence[Surveyed]) -> list[Step]:
         """Return one step for each of the members that can serve a snapshot."""

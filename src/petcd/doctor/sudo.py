@@ -4,10 +4,15 @@ import re
 from collections.abc import Mapping
 from shlex import quote
 
-_AS_THE_OPERATOR = ("#", "sudo", "helm ", "kubectl ", "petcd apply", "petcd init")
+from petcd.doctor.steps import Command, Kind
+
+# These commands need the operator's own files, run sudo themselves, or are comments.
+_AS_THE_OPERATOR = (Kind.INIT, Kind.APPLY, Kind.KUBERNETES, Kind.EDIT, Kind.KEEP_RUNNING)
 _NEEDS_SHELL = re.compile(r"^\w+=|^\. |&&|\|\||>>|\$\(|\| xargs ")
 _VARIABLE = re.compile(r"\$\{?([A-Z_]+)")
-_QUOTED_COMMAND = re.compile(r"`((?:\. /|(?:etcdutl|journalctl|mount|petcd|systemctl) )[^`]*)`")
+_QUOTED_COMMAND = re.compile(
+    r"`((?:\. /|(?:etcdutl|journalctl|mount|petcd(?! apply| init)|systemctl) )[^`]*)`"
+)
 
 
 def is_used(environment: Mapping[str, str]) -> bool:
@@ -15,10 +20,13 @@ def is_used(environment: Mapping[str, str]) -> bool:
     return environment.get("SUDO_USER", "root") not in ("", "root")
 
 
+def for_step(command: Command) -> str:
+    """Return the line with which the operator runs a command of doctor's advice."""
+    return command.text if command.kind in _AS_THE_OPERATOR else as_root(command.text)
+
+
 def as_root(line: str) -> str:
-    """Return a command line that runs as root, unless it needs the operator's own files."""
-    if line.startswith(_AS_THE_OPERATOR):
-        return line
+    """Return a command line that runs `line` as root."""
     command, mark, comment = line.partition("  # ")
     if not _NEEDS_SHELL.search(command):
         return f"sudo {line}"

@@ -5,6 +5,7 @@ import pytest
 from petcd.doctor import sudo
 from petcd.doctor.findings import Options
 from petcd.doctor.report import report_of
+from petcd.doctor.steps import APPLY, KEEP_RUNNING, edit_file
 from petcd.doctor.survey import Survey
 from tests.support.tools.doctor_surveys import down, installed, up
 
@@ -16,12 +17,15 @@ from tests.support.tools.doctor_surveys import down, installed, up
         (". /a.env && etcdctl get a  # why", "sudo sh -c '. /a.env && etcdctl get a'  # why"),
         ("ETCDCTL_KEY=/k etcdctl get a", "sudo sh -c 'ETCDCTL_KEY=/k etcdctl get a'"),
         ('ls "${DIR:?}" || false', """sudo env DIR="$DIR" sh -c 'ls "${DIR:?}" || false'"""),
-        ("petcd apply  # on the admin machine", "petcd apply  # on the admin machine"),
-        ("sudoedit /a", "sudoedit /a"),
     ],
 )
 def test_a_whole_command_line_runs_as_root(line: str, expected: str) -> None:
     assert sudo.as_root(line) == expected
+
+
+def test_the_operator_s_own_commands_get_no_sudo() -> None:
+    for command in APPLY, KEEP_RUNNING, edit_file("/a"):
+        assert sudo.for_step(command) == command.text
 
 
 def test_only_the_host_s_commands_in_a_message_are_converted() -> None:
