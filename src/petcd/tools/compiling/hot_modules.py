@@ -13,7 +13,7 @@ from importlib.util import find_spec
 
 HOT: dict[str, tuple[str, ...]] = {
     "base": ("crc", "memory_budget", "scheduler", "steps", "task_start"),
-    "base/go_text": ("json_strings",),
+    "base/go_text": ("json_strings", "quoting"),
     "wire": ("varint", "walking", "stepwise", "stamp", "canonical", "outlines", "splicing"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_txn", "hot_client", "v2hot"),
     "core/auth": ("access", "key_ranges", "permissions", "simple_tokens"),
@@ -49,6 +49,7 @@ HOT: dict[str, tuple[str, ...]] = {
     ),
     "transport/tls": ("record_io", "server_session"),
     "client/blocking": ("connection", "pool"),
+    "cli/ctl/output": ("message_json",),
     "api": ("http",),
     "api/interceptors": ("request_gate",),
     "api/json_gateway": (
