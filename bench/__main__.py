@@ -19,6 +19,7 @@ from bench.backup import command as backup
 from bench.disk import fsync_times
 from bench.disturbance import Disturbance
 from bench.failover import command as failover
+from bench.features import command as features
 from bench.groups import GROUPS, QUICK, Group, Sizes
 from bench.growth import command as growth
 from bench.h2load import LoadFailed
@@ -52,6 +53,7 @@ SUITES = {
     "backup": (backup.options, backup.run),
     "scale": (scale.options, scale.run),
     "growth": (growth.options, growth.run),
+    "features": (features.options, features.run),
     "recipes": (recipes.options, recipes.run),
     "aging": (aging.options, aging.run),
     "usage": (usage.options, usage.run),

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from bench.features.worker import ROWS
 from tests.support.harness.external_tools import etcd_release, require_tool
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -82,6 +83,15 @@ def test_the_failover_bench_counts_the_failed_requests_of_the_go_client(scenario
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     row = r"  petcd  1 rounds; \d+ of 10 sessions lost, \d+ of [1-9].*; 0 writes lost, 0 applied"
     assert re.search(row, ended.stdout), ended.stdout + ended.stderr
+
+
+@pytest.mark.timeout(600)
+def test_the_features_bench_measures_every_row() -> None:
+    command = [sys.executable, "-m", "bench", "features", "--quick"]
+    command += ["--etcd", str(etcd_release("3.7"))]
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stdout + ended.stderr
+    assert re.findall(r"^\| `(\S+)` .* \| \d+\.\d\d \| ", ended.stdout, re.MULTILINE) == list(ROWS)
 
 
 def test_the_scale_bench_takes_a_member_through_all_phases() -> None:

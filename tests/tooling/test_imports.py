@@ -238,7 +238,7 @@ def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:
         for name in imported_names(ast.parse(path.read_text()), f"bench.{path.stem}", False):
             if str(path.relative_to(ROOT)) in public_interface and name == "petcd":
                 continue
-            if path.parent.name in ("aging", "recipes") and name == "petcd":
+            if path.parent.name in ("aging", "features", "recipes") and name == "petcd":
                 continue  # the public client and its recipes load both servers
             if path.name == "shim.py" and name == "petcd.core.member.unfinished.Unfinished":
                 continue  # the shim runs inside a petcd member, which it kills between two steps
