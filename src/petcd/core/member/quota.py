@@ -73,3 +73,7 @@ class Quota:
     def headroom_bytes(self, in_use_bytes: int) -> int:
         """Return the bytes left under the quota, or NO_LIMIT_BYTES if there is no limit."""
         return NO_LIMIT_BYTES if self.bytes_max < 0 else self.bytes_max - in_use_bytes
+
+    def may_clear_alarm(self, in_use_bytes: int) -> bool:
+        """Return whether usage is low enough to clear a NOSPACE alarm automatically."""
+        return self.bytes_max < 0 or in_use_bytes < self.bytes_max * CLEAR_SHARE
