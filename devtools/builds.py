@@ -1,7 +1,8 @@
 """A compiled copy of petcd, and wheels.
 
 A compiled copy is stored in `.cache` with a hash of its sources, and is used only while that hash
-matches. Compiling never changes the sources in the checkout.
+matches. Compiling never changes the sources in the checkout. With `PETCD_COMPILE=profile`, every
+command builds and uses a copy with profile-guided optimization, as the releases have it.
 """
 
 import hashlib
@@ -22,9 +23,14 @@ WHEEL_SOURCES = ("src/petcd", "pyproject.toml", "constraints.txt", "README.md", 
 DIST = ROOT / "dist"
 
 
+def compile_mode() -> str:
+    """Returns the value of PETCD_COMPILE for a build that must compile."""
+    return "profile" if os.environ.get("PETCD_COMPILE") == "profile" else "1"
+
+
 def sources_stamp(*names: str) -> str:
     """Returns a hash of these files and directories, including data such as the console's pages."""
-    digest = hashlib.sha256(sysconfig.get_config_var("SOABI").encode())
+    digest = hashlib.sha256((sysconfig.get_config_var("SOABI") + compile_mode()).encode())
     roots = [ROOT / name for name in names]
     for path in (path for root in roots for path in [root, *sorted(root.rglob("*"))]):
         if path.is_file() and path.parent.name != "__pycache__":
@@ -107,7 +113,7 @@ def compiled_wheel() -> Path:
         shutil.rmtree(WHEEL_CACHE, ignore_errors=True)
         arguments = ("--no-deps", "--wheel-dir", str(WHEEL_CACHE), str(ROOT))
         with progress("compiling petcd (a few minutes)"):
-            pip(*arguments, verb="wheel", variables={"PETCD_COMPILE": "1"})
+            pip(*arguments, verb="wheel", variables={"PETCD_COMPILE": compile_mode()})
         (WHEEL_CACHE / "stamp").write_text(stamp)
     [wheel] = WHEEL_CACHE.glob("*.whl")
     return wheel

@@ -137,7 +137,7 @@ jobs:
         with:
           persist-credentials: false
       - run: >-
-          docker build -t petcd -t "petcd:$ARCH" -f Containerfile
+          docker build -t petcd -t "petcd:$ARCH" -f Containerfile --build-arg PETCD_COMPILE=profile
           --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
       - name: Test the image with Compose
         working-directory: deploy

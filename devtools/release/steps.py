@@ -38,21 +38,21 @@ def build_sdist() -> None:
             if sources.repository_url():
                 sources.check_links(html)
             output_of(str(PYTHON), "-m", "build", "--sdist", "-n", f"--outdir={DIST}", name)
-            wheel_from_sdist(is_compiled=False)
+            wheel_from_sdist("0")
     try_artifact(built(SDIST), is_compiled=False)
     try_artifact(built(PLAIN_WHEEL), is_compiled=False)
 
 
 def build_compiled_wheel() -> None:
     ensure_venv()
-    with progress("compiling the sdist (a few minutes)"):
-        wheel_from_sdist(is_compiled=True)
+    with progress("compiling the sdist, with profile-guided optimization (about ten minutes)"):
+        wheel_from_sdist("profile")
     try_artifact(built(COMPILED_WHEEL), is_compiled=True)
 
 
-def wheel_from_sdist(*, is_compiled: bool) -> None:
+def wheel_from_sdist(mode: str) -> None:
     arguments = ("--no-deps", "--no-cache-dir", f"--wheel-dir={DIST}", str(built(SDIST)))
-    pip(*arguments, verb="wheel", variables={"PETCD_COMPILE": str(int(is_compiled))})
+    pip(*arguments, verb="wheel", variables={"PETCD_COMPILE": mode})
 
 
 def build_packages() -> None:

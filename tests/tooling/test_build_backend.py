@@ -84,6 +84,18 @@ def test_an_obstacle_gives_plain_python_with_the_reason_unless_compiling_is_requ
         backend.build_wheel(str(tmp_path))
 
 
+def test_a_build_with_a_profile_needs_the_runtime_dependencies_and_never_falls_back(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PETCD_COMPILE", "profile")
+    monkeypatch.chdir(tmp_path)
+    Path("pyproject.toml").write_text('project.dependencies = ["lmdb"]')
+    assert backend.get_requires_for_build_wheel() == ["lmdb", *TOOLS]
+    monkeypatch.setattr(backend, "compile_copy", fail_to_compile)
+    with pytest.raises(SystemExit, match="PETCD_COMPILE=profile requires compiling"):
+        backend.build_wheel(str(tmp_path))
+
+
 def test_an_unknown_choice_gives_plain_python_with_the_reason(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setenv("PETCD_COMPILE", "yes")
     assert "PETCD_COMPILE was set to 'yes'" in built(tmp_path)[fallback.PATH_IN_WHEEL]

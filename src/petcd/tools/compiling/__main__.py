@@ -3,15 +3,28 @@
 `build.compile_copy` runs this module in a subprocess.
 """
 
-from setuptools import setup
+import os
+from pathlib import Path
 
+from setuptools import Extension, setup
+
+from petcd.tools.compiling.build import VARIABLE, WITH_PROFILE
 from petcd.tools.compiling.extensions import CompileOnAllCores, hot_extensions
+from petcd.tools.compiling.profile_guided import build_with_profile
 
-setup(
-    name="petcd",
-    packages=[],
-    py_modules=[],
-    ext_modules=hot_extensions("petcd"),
-    cmdclass={"build_ext": CompileOnAllCores},
-    script_args=["build_ext", "--build-lib", ".", "--build-temp", "build"],
-)
+
+def build(extensions: list[Extension]) -> None:
+    setup(
+        name="petcd",
+        packages=[],
+        py_modules=[],
+        ext_modules=extensions,
+        cmdclass={"build_ext": CompileOnAllCores},
+        script_args=["build_ext", "--force", "--build-lib", ".", "--build-temp", "build"],
+    )
+
+
+if os.environ.get(VARIABLE) == WITH_PROFILE:
+    build_with_profile(hot_extensions("petcd"), build, Path("build", "profile").absolute())
+else:
+    build(hot_extensions("petcd"))

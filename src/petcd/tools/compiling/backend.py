@@ -3,6 +3,7 @@
     PETCD_COMPILE    the wheel
     not set          compiled if this machine can compile, otherwise plain Python with a notice
     1                compiled; the build fails if this machine cannot compile
+    profile          as 1, with profile-guided optimization; the releases are built in this way
     0                plain Python
 
 Installers hide the output of a successful build, so a wheel that falls back to plain Python also
@@ -17,6 +18,7 @@ import shutil
 import sys
 import sysconfig
 import tempfile
+import tomllib
 import zipfile
 from pathlib import Path
 from typing import Any
@@ -34,6 +36,8 @@ from setuptools.build_meta import (
 from petcd.tools.compiling import fallback
 from petcd.tools.compiling.build import (
     TOOLS,
+    VARIABLE,
+    WITH_PROFILE,
     CannotCompile,
     check_compiler,
     compile_copy,
@@ -52,7 +56,7 @@ __all__ = [
     "prepare_metadata_for_build_wheel",
 ]
 
-VARIABLE = "PETCD_COMPILE"
+REQUIRED = ("1", WITH_PROFILE)
 
 
 def get_requires_for_build_wheel(config_settings: dict[str, Any] | None = None) -> list[str]:
@@ -62,6 +66,9 @@ def get_requires_for_build_wheel(config_settings: dict[str, Any] | None = None) 
         check_machine()
     except CannotCompile:
         return requirements
+    if os.environ.get(VARIABLE) == WITH_PROFILE:  # the training runs petcd
+        project = tomllib.loads(Path("pyproject.toml").read_text())["project"]
+        requirements = [*requirements, *project["dependencies"]]
     return [*requirements, *TOOLS]
 
 
@@ -78,8 +85,10 @@ def build_wheel(
             if choice != "0":
                 wheel = compile_wheel(wheel)
         except (CannotCompile, OSError) as error:
-            if choice == "1":
-                raise SystemExit(f"petcd: {VARIABLE}=1 requires compiling: {error}") from None
+            if choice in REQUIRED:
+                raise SystemExit(
+                    f"petcd: {VARIABLE}={choice} requires compiling: {error}"
+                ) from None
             print(f"petcd: {fallback.NOTICE}: {error}", file=sys.stderr)
             add_file(wheel, fallback.PATH_IN_WHEEL, f"{error}\n".encode())
         os.makedirs(wheel_directory, exist_ok=True)
@@ -90,8 +99,8 @@ def build_wheel(
 def check_machine() -> None:
     """Raises CannotCompile if the build should not try to compile."""
     choice = os.environ.get(VARIABLE, "")
-    if choice not in ("", "1"):
-        raise CannotCompile(f"{VARIABLE} was set to {choice!r}; set it to 1 or 0, or unset it")
+    if choice not in ("", *REQUIRED):
+        raise CannotCompile(f"{VARIABLE} was set to {choice!r}; use 1, profile or 0, or unset it")
     is_usual = sys.implementation.name == "cpython" and not sysconfig.get_config_var(
         "Py_GIL_DISABLED"
     )

@@ -22,6 +22,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 TOOLS = ("mypy~=2.5.0", "setuptools>=84.2")  # mypy's version must match pyproject.toml
+VARIABLE, WITH_PROFILE = "PETCD_COMPILE", "profile"  # `backend` lists the values
 POLL_S = 0.5
 # For the progress bar: the fractions of the build time spent translating Python to C, and compiling
 # that C code into the shared library. The rest is spent on the small per-module extensions, which

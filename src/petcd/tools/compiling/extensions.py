@@ -33,7 +33,7 @@ DIRECT_CALLS = ("-fvisibility=hidden", "-fno-plt")
 # The maximum number of bytes of C source that are combined into one translation unit. This size
 # yields about fifteen units, which can be compiled in parallel.
 UNIT_BYTES = 2_000_000
-QUICK_UNIT = "quick_unit"  # file name prefix of the translation units compiled with -Og
+QUICK_UNIT = "quick_unit"  # file name prefix of the translation units compiled with -Og by default
 
 
 def hot_extensions(package: str) -> list[Extension]:
@@ -128,7 +128,10 @@ class CompileOnAllCores(build_ext):
             self.compiler.spawn([*command, "-o", str(folder / "Python.h.gch")])
 
     def _compile(self, extension: Extension, source: str) -> str:
-        level = ["-Og"] if Path(source).name.startswith(QUICK_UNIT) else []
+        is_quick = (
+            Path(source).name.startswith(QUICK_UNIT) and "-O2" not in extension.extra_compile_args
+        )
+        level = ["-Og"] if is_quick else []
         [made] = self.compiler.compile(
             [source],
             output_dir=self.build_temp,
