@@ -48,13 +48,15 @@ def machine(etcd_version: str) -> dict[str, str]:
         model = next(line.split(": ", 1)[1] for line in lines if line.startswith("model name"))
     except OSError, StopIteration:
         pass
+    has_profile = os.environ.get("PETCD_COMPILE") == "profile"
+    build = "compiled with a profile, as released" if has_profile else "hot modules compiled"
     return {
         "when": time.strftime("%Y-%m-%d %H:%M"),
         "processor": f"{os.cpu_count()} x {model}",
         "system": f"{platform.system()} {platform.release()}",
         "python": platform.python_version(),
         "etcd": etcd_version,
-        "build": "hot modules compiled" if os.environ.get("PETCD_COMPILED") else "plain Python",
+        "build": build if os.environ.get("PETCD_COMPILED") else "plain Python",
         "load": f"{os.getloadavg()[0]:.1f}",
     }
 

@@ -19,7 +19,7 @@ from bench.loads.setups import (
     Target,
     running_target,
 )
-from bench.loads.tables import Rounds, Rows, heading, main_ratios, row, write_pages
+from bench.loads.tables import README_SETUP, Rounds, Rows, heading, main_ratios, row, write_pages
 from testkit.go_programs import GoUnavailable, build_go_program
 from testkit.releases import LAST_RELEASE, RELEASES
 from testkit.servers import ROOT, ServerFailed, compiled, real_version
@@ -73,7 +73,11 @@ def options(arguments: list[str]) -> argparse.Namespace:
         help="omit etcd, and run the builds of petcd at the same time on the same cores, so that "
         "noise affects them equally; the rounds are repeated with the start order reversed",
     )
-    parser.add_argument("--readme", action="store_true", help="update the tables in the docs")
+    parser.add_argument(
+        "--readme",
+        action="store_true",
+        help=f"run the setup {README_SETUP}, and update the tables in the docs",
+    )
     chosen = parser.parse_args(arguments)
     for name in chosen.names:
         if name not in LOADS:
@@ -86,6 +90,8 @@ def options(arguments: list[str]) -> argparse.Namespace:
         parser.error("--readme needs a complete run against the default etcd")
     if chosen.readme and chosen.together:
         parser.error("--readme needs the servers to take turns")
+    if chosen.readme:
+        chosen.setup = README_SETUP
     if chosen.plain:
         os.environ.pop("PETCD_COMPILED", None)
     if chosen.etcd:
@@ -172,5 +178,5 @@ async def run(chosen: argparse.Namespace, say: Callable[[str], None]) -> int:
             f"--repeat {chosen.repeat}" if chosen.repeat else f"--time-limit {chosen.time_limit}"
         )
         flags += " --with-plain" * chosen.with_plain
-        write_pages(ROOT, titles, results, flags)
+        write_pages(ROOT, titles[README_SETUP], results[README_SETUP], flags)
     return 0

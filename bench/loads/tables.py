@@ -1,5 +1,6 @@
 """The Markdown tables of `./dev bench loads`."""
 
+from math import inf
 from pathlib import Path
 
 from bench.loads.estimates import ROUNDS_MIN, STABLE_ERROR, estimate
@@ -9,13 +10,15 @@ from testkit.results import write_between_marks
 
 Rounds = list[Figures]
 Rows = dict[str, list[Rounds]]  # by load: petcd's rounds, etcd's, and those of earlier releases
-README_LOADS = ("one-put", "puts", "gets")
+README_SETUP = "production"  # the recommended setup, and the only one with figures in the docs
+README_LOADS = ("one-put", "puts", "gets", "locks", "lists")
+USEFUL_ERROR = 0.5  # A ratio with a wider interval, relative to its value, says nothing.
 INTERVAL_NOTE = "± is the 95% confidence interval of a ratio. An interval that includes 1 is a tie."
 METHOD_NOTE = (
     "Each figure is the geometric mean of two-second rounds, in which the servers take turns. "
     "It is rounded to the first digit of its confidence interval. By default, a load runs at least "
     f"{ROUNDS_MIN} rounds, until its ratio is within ±{STABLE_ERROR:.0%} or its time limit is "
-    f"reached. {INTERVAL_NOTE}"
+    f"reached. {INTERVAL_NOTE} A dash replaces a ratio with an interval above ±{USEFUL_ERROR:.0%}."
 )
 
 
@@ -38,7 +41,11 @@ def _milliseconds(seconds: list[list[float]]) -> str:
 
 
 def _ratio(ratios: list[float]) -> str:
-    return estimate(ratios).ratio_text() if ratios else "-"
+    """Format the mean ratio, or a dash if it is too uncertain. A single round has no interval."""
+    if not ratios:
+        return "-"
+    mean = estimate(ratios)
+    return "-" if USEFUL_ERROR * mean.value < mean.error < inf else mean.ratio_text()
 
 
 def heading(setup: str, others: list[str]) -> str:
@@ -72,35 +79,25 @@ def capacity(production: Rows) -> str:
     )
 
 
-def summary(results: dict[str, Rows]) -> str:
-    """Format petcd's throughput of `README_LOADS` on three members, and its ratio to etcd's."""
-    setups = [name for name in results if SETUPS[name].is_cluster]
-    trips_ms = [SETUPS[name].round_trip_s * 1000 for name in setups]
-    lines = [
-        _line(["Load", *(f"{ms:g} ms round trip" if ms else "Loopback" for ms in trips_ms)]),
-        _line(["---", *["---:"] * len(setups)]),
-    ]
+def summary(rows: Rows, peer: str) -> str:
+    """Format the throughputs of `README_LOADS`, and their ratio."""
+    lines = [_line(["Load", "petcd", peer, "Ratio"]), _line(["---", *["---:"] * 3])]
     for name in README_LOADS:
-        pairs = [results[setup][name][:2] for setup in setups]
-        cells = [f"{_rate(pair[0])}/s ({_ratio(main_ratios(name, pair))})" for pair in pairs]
-        lines.append(_line([LOADS[name].title, *cells]))
+        rates = [f"{_rate(rounds)}/s" for rounds in rows[name][:2]]
+        lines.append(_line([LOADS[name].title, *rates, _ratio(main_ratios(name, rows[name]))]))
     return "\n".join([*lines, "", INTERVAL_NOTE])
 
 
-def write_pages(
-    root: Path, others: dict[str, list[str]], results: dict[str, Rows], flags: str
-) -> None:
-    """Write the tables to performance.md, the summary to the README, and the capacity to sizing.md.
+def write_pages(root: Path, others: list[str], rows: Rows, flags: str) -> None:
+    """Write the table to performance.md, the summary to the README, and the capacity to sizing.md.
 
-    `others` has the names of the compared servers for each setup.
+    `rows` has the results of `README_SETUP`, and `others` the names of the compared servers.
     """
-    about = machine(next(iter(others.values()))[0])
-    conditions = ", ".join(about[field] for field in ("processor", "build", "when"))
-    parts = [f"Measured with `./dev bench loads {flags} --readme` ({conditions}).", METHOD_NOTE]
-    for setup, rows in results.items():
-        lines = [heading(setup, others[setup]), *(row(setup, *each) for each in rows.items())]
-        parts += [f"### {SETUPS[setup].title}", "\n".join(lines)]
+    about = machine(others[0])
+    conditions = "{processor}, Python {python}, {build}, {when}".format_map(about)
+    command = f"./dev bench loads {flags} --readme"
+    table = [heading(README_SETUP, others), *(row(README_SETUP, *each) for each in rows.items())]
+    parts = [f"Measured with `{command}` ({conditions}).", METHOD_NOTE, "\n".join(table)]
     write_between_marks(root / "docs/reference/performance.md", "\n\n".join(parts), "loads")
-    write_between_marks(root / "README.md", summary(results), "loads")
-    sizing = root / "docs/operating/sizing.md"
-    write_between_marks(sizing, capacity(results["production"]), "capacity")
+    write_between_marks(root / "README.md", summary(rows, others[0]), "loads")
+    write_between_marks(root / "docs/operating/sizing.md", capacity(rows), "capacity")

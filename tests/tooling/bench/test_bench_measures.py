@@ -8,6 +8,7 @@ import pytest
 from bench.__main__ import options, select_etcd, suite_of
 from bench.h2load import percentile
 from bench.loads import command as loads
+from bench.loads import tables
 from bench.loads.setups import Figures
 from bench.measures import BY_NAME, MEASURES, Better, Verdict, verdict
 from bench.report import (
@@ -219,21 +220,25 @@ def test_updating_a_page_keeps_the_text_around_the_table(pages: Path) -> None:
     assert "old" not in content and content.count("| put, 10 x 20 |") == 1
 
 
-def test_the_readme_gets_three_loads_of_the_cluster_setups(pages: Path) -> None:
+def test_the_readme_gets_some_loads_of_the_recommended_setup(pages: Path) -> None:
     three = [[Figures(rate, 0.09, 0.2, 1e-5)] * 3 for rate in (300.0, 200.0, 100.0)]
     sizing = pages / "docs" / "operating" / "sizing.md"
     sizing.parent.mkdir()
     sizing.write_text("<!-- capacity:begin --><!-- capacity:end -->")
-    rows = dict.fromkeys(("one-put", "puts", "gets", "swaps"), three)
-    results = {"production": rows, "regions": rows, "single": {"puts": three[::-1]}}
-    others = {setup: ["etcd 3.7.4", "petcd 0.2.0"] for setup in results}
-    loads.write_pages(pages, others, results, "--repeat 3")
+    rows = dict.fromkeys((*tables.README_LOADS, "swaps"), three)
+    tables.write_pages(pages, ["etcd 3.7.4", "petcd 0.2.0"], rows, "--repeat 3")
     content = (pages / "README.md").read_text()
     assert "stale" not in content and "old" in content and "90 callers" not in content
-    assert "| Puts, 100 connections | 300/s (1.50x ±0.01) | 300/s (1.50x ±0.01) |\n" in content
+    assert "| Puts, 100 connections | 300/s | 200/s | 1.50x ±0.01 |\n" in content
     manual = (pages / "docs" / "reference" / "performance.md").read_text()
-    assert "One member" in manual and "300 puts or 300 gets" in sizing.read_text()
-    assert "| 300/s | 200/s | 100/s | 1.50x ±0.01 | 81 or 121 | 90.0 / " in manual
+    assert "90 callers | 300/s | 200/s | 100/s | 1.50x ±0.01 | 90.0 / " in manual
+    assert "300 puts or 300 gets" in sizing.read_text()
+
+
+def test_a_row_with_delays_has_its_floor_and_omits_a_ratio_that_says_nothing() -> None:
+    unsteady = [Figures(rate, 0.09, 0.2, 1e-5) for rate in (100.0, 200.0, 400.0)]
+    steady = [Figures(200.0, 0.09, 0.2, 1e-5)] * 3
+    assert "| 200/s | - | 81 or 121 | 90.0 / " in tables.row("regions", "swaps", [unsteady, steady])
 
 
 @pytest.mark.parametrize(
