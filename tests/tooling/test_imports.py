@@ -71,6 +71,7 @@ OUTSIDE_OF_SERVERS = {
     "petcd.tools.compiling.extensions": {"mypyc", "setuptools"},
     "petcd.tools.compiling.__main__": {"setuptools"},
     "petcd.tools.compiling.backend": {"setuptools"},
+    "petcd.tools.compiling.profile_guided": {"setuptools"},
 }
 NOT_SHIPPED = {"tests", "bench", "sim", "faults", "testkit", "devtools", "conftest"}
 
