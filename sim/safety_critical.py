@@ -1,6 +1,9 @@
 """The modules that `./dev sim --reach` measures and `./dev mutate` changes."""
 
-_START = ("bootstrap_expect", "first_start", "force_*", "identity*", "join_steps", "lost_wal")
+_START = (
+    *("bootstrap_expect", "first_start", "force_*", "identity*", "join_steps"),
+    *("old_callers", "survey", "versions"),
+)
 # Glob patterns, relative to the `petcd` package.
 SAFETY_CRITICAL = (
     *(f"core/{package}/**/*.py" for package in ("raft", "member", "lease", "cluster")),

@@ -39,7 +39,7 @@ LOCAL: Attributes = {
     "Notes": "_trimmed",
     "Quota": "bytes_max",
     "Store": "counts step_work",
-    "Timeline": "_claim _claim_changes directory_id",
+    "Timeline": "_lineage _lineage_changes directory_id",
     "V2View": "stats _now_s _trimming",
 }
 # What loading resets, and running changes: a leader's timers, work in progress, and hints.

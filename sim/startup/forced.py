@@ -1,4 +1,4 @@
-"""Incidents of the `operations` suite in which a program uses --force-new-cluster.
+"""Incidents of the `operations` suite with --force-new-cluster or `petcd recover`.
 
 The incidents run on copies of the volumes and make their own checks, like those of `disasters`.
 """
@@ -7,7 +7,9 @@ from dataclasses import replace
 
 from petcd.base.reasons import REMOVED
 from petcd.client import methods
+from petcd.tools.recover.directory import locked_survivor
 from petcd.wire.cluster import MemberAddRequest
+from petcd.wire.maintenance import AlarmRequest
 from sim.startup.cluster import COMMIT_S, ELECTION_S, member_of
 from sim.startup.faults import without_join
 from sim.startup.host import Host
@@ -118,6 +120,7 @@ class ForcedRecoveries(OtherClusters):
             self._force(survivor)
             self._expect_removals(lost)
             self._require_keys([survivor], b"recovered")
+        self._old_hosts_return_after_recover(survivor)
 
     def learner_survives(self, survivor: Host) -> None:
         """Cut the power of the other voters. The learner never notices that its leader is gone."""
@@ -158,6 +161,76 @@ class ForcedRecoveries(OtherClusters):
             self._expect_exit(stale, "has split")
             cluster.network.firewalled.clear()
             self._put(majority[0], b"kept")
+        self._mistaken_force_is_monitored(stale)
+
+    def _list_alarms(self, host: Host) -> None:
+        """Append entries that are no writes, until the host truncates its log."""
+        cluster, member = self._cluster, member_of(host)
+        assert member is not None
+        last = member.log.last
+
+        def is_truncated() -> bool:
+            cluster.call(host, methods.ALARM, AlarmRequest())
+            return member.log.compacted > last
+
+        cluster.expect("a truncation", is_truncated)
+
+    def _mistaken_force_is_monitored(self, stale: Host) -> None:
+        """A forced member yields to its quorum after any number of entries that are no writes."""
+        majority = self._others(stale)
+        with self._on_copies():
+            self._run_terms(majority, b"kept")
+            stale.config = replace(stale.config, snapshot_count=2, snapshot_catchup_entries=1)
+            self._force(stale)
+            self._list_alarms(stale)
+            stale.stop(power_lost=self._happens())
+            stale.config = replace(without_join(stale.config), force_new_cluster=False)
+            self._serve([stale])
+            for host in majority:
+                host.start()
+            self._cluster.expect("one side must exit", lambda: any(h.error for h in self._hosts))
+            self._require("has split" in str(stale.error), "a healthy member exits", majority[0])
+            self._require_keys(majority, b"kept")
+
+    def _old_hosts_return_after_recover(self, survivor: Host) -> None:
+        """The old quorum stops at the recovered cluster's first write, until that is undone."""
+        cluster, lost, flags = self._cluster, self._others(survivor), survivor.config
+        with self._on_copies():
+            original = survivor.volume.copy()
+            files = replace(flags, data_dir=str(survivor.volume.path))
+            with locked_survivor(files) as directory, directory.open() as opened:
+                directory.replace(opened, self._random.getrandbits(63) + 1)
+            survivor.config = replace(
+                without_join(flags), snapshot_count=2, snapshot_catchup_entries=1
+            )
+            self._serve(self._hosts)
+            self._list_alarms(survivor)
+            is_stopped = cluster.wait(4 * ELECTION_S, lambda: any(h.error for h in lost))
+            self._require(not is_stopped, "a healthy member exits", lost[0])
+            self._put(lost[0], b"old")
+            if self._happens():  # The survivor's --join URLs then lead to the old cluster's leader.
+                cluster.network.partition({survivor.name})
+                self._put(survivor, b"new")
+                survivor.stop(power_lost=True)
+                survivor.config = flags
+                cluster.network.partition(set())
+                self._serve([survivor])
+            self._put(survivor, b"new")
+            is_stopped = cluster.wait(4 * ELECTION_S, lambda: all(h.error for h in lost))
+            self._require(is_stopped, "two clusters", lost[0])
+            self._require_keys([survivor], b"new")
+            self._power_off()
+            for host in lost:
+                host.error = None
+                host.start()
+            is_stopped = cluster.wait(4 * ELECTION_S, lambda: all(h.error for h in lost))
+            self._require(is_stopped, "two clusters", lost[0])
+            self._power_off()
+            survivor.volume, survivor.error = original, None
+            survivor.start()
+            cluster.expect("a start", lambda: member_of(survivor))
+            self._serve(lost)
+            self._require_keys(self._hosts, b"old")
 
 
 def _leader_id(host: Host) -> int:

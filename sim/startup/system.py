@@ -174,7 +174,7 @@ def _observers() -> dict[str, object]:
 
     return {
         "petcd.server.hosting.peer_port.PeerPort._deliver_to": connect,
-        "petcd.server.start.bootstrap_expect.decide_bootstrap": bootstrap,
+        "petcd.core.cluster.identity.decide_bootstrap": bootstrap,
         "petcd.server.start.repair.Repair.run": repair,
         "petcd.server.start.data_on_disk.begin_setting_aside": set_aside,
     }

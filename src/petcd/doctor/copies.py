@@ -9,8 +9,8 @@ That is certain only if the other history is empty. Otherwise the operator must 
 from typing import NamedTuple
 
 from petcd.base.data_faults import Fault
+from petcd.core.cluster.lineage import Lineage
 from petcd.core.cluster.startup import SEPARATE_DATA
-from petcd.core.member.timeline import are_conflicting
 from petcd.doctor.survey import Survey, Surveyed
 from petcd.wire.doctor import BackupHistory
 
@@ -151,7 +151,8 @@ def _log_position(member: Surveyed) -> tuple[int, int]:
 
 def _share_history(one: Surveyed, other: Surveyed) -> bool:
     a, b = one.state, other.state
-    return a.cluster_id == b.cluster_id and not are_conflicting(a.timeline_claim, b.timeline_claim)
+    is_conflict = Lineage.parse(a.timeline_claim).conflicts_with(Lineage.parse(b.timeline_claim))
+    return a.cluster_id == b.cluster_id and not is_conflict
 
 
 def _is_of(backup: Backup, member: Surveyed) -> bool:

@@ -5,16 +5,21 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 from petcd.core.cluster import MemberInfo, Membership
+from petcd.core.cluster.lineage import Basis, Lineage
 from petcd.core.cluster.startup import Report, Silence, Standing
 from petcd.core.member import Member
 from petcd.core.raft.log import Log
 from petcd.server.config.settings import default_config
+from petcd.server.peers.rafthttp.remote_requests import Versions
+from petcd.server.start import survey
+from petcd.server.start.versions import check_versions
 from petcd.storage.memory import MemoryBackend
 from petcd.transport.http1.client import Response
 from petcd.transport.http1.response import ResponseHeaders
 from petcd.wire.internal import Metadata
 
 OWN = Metadata(NodeID=1, ClusterID=7)
+LINEAGE, OTHER = Lineage(Basis.SHARED, 5, frozenset({(1, 6)})), Lineage(Basis.SHARED, 8)
 JOIN_URL = "http://cluster.invalid:2379"
 
 
@@ -46,6 +51,7 @@ class StoredMember:
     """The data of member 1, whose log ends at index 9 in term 2."""
 
     id, term, applied_index, holds_proposals, fork = 1, 2, 9, False, None
+    timeline_id = LINEAGE.timeline
     is_provisional = Member.is_provisional
 
     def __init__(self, size: int = 3) -> None:
@@ -53,9 +59,8 @@ class StoredMember:
         for info in infos(*range(1, size + 1)):
             self.membership.add(info)
         self.log = Log(9, 2)
-        timeline = SimpleNamespace(claim=lambda: "claim", peer_claim=lambda: "claim ids")
-        timeline.rejects = lambda member_id, claim: claim == "other"
-        timeline.has_run_before = lambda claim: False
+        timeline = SimpleNamespace(lineage=lambda: LINEAGE, replaced=frozenset)
+        timeline.rejects = lambda member_id, lineage: lineage == OTHER
         self.store = SimpleNamespace(revision=5)
         self.applier = SimpleNamespace(timeline=timeline)
 
@@ -65,7 +70,7 @@ class StoredMember:
 
 
 class Peers:
-    """Replaces the network functions that `module` has imported, and acts as its HTTP client.
+    """Replaces the network functions of `survey`, and acts as its HTTP client.
 
     Attributes:
         reports: The state that each URL reports.
@@ -74,12 +79,12 @@ class Peers:
         asked: The URLs of all requests for reports and pages.
     """
 
-    def __init__(self, monkeypatch, module) -> None:
+    def __init__(self, monkeypatch) -> None:
         self.reports, self.pages, self.asked, self.query = {}, {}, [], ""
         self.confirmed = (OWN.ClusterID, infos(1, 2, 3))
+        self.versions = Versions("3.5.1", "3.5.0")
         for name in ("fetch_reports", "list_members", "join_client", "join_link"):
-            if hasattr(module, name):
-                monkeypatch.setattr(module, name, getattr(self, name))
+            monkeypatch.setattr(survey, name, getattr(self, name))
 
     def join_client(self, *settings):
         return nullcontext(self)
@@ -97,6 +102,7 @@ class Peers:
         return self.confirmed
 
     async def check_peers(self, cluster_id, members):
+        check_versions(dict.fromkeys((member.id for member in members), self.versions))
         self.checked = [member.id for member in members]
 
     def serve(self, address: str, body: bytes, status: int = 200, cluster_id: int = OWN.ClusterID):
@@ -107,7 +113,7 @@ class Peers:
         body = b"[%s]" % b",".join(member.to_json() for member in members)
         self.serve(f"{url(number)}/members", body, cluster_id=cluster_id)
 
-    async def fetch(self, base, method, target, *request, timeout_s=0):
+    async def fetch(self, base, method, target, *request, **options):
         self.asked.append(base)
         if page := self.pages.get(base + target.partition("?")[0]):
             return page

@@ -7,11 +7,11 @@ import google_crc32c
 import pytest
 
 from petcd.cli import etcd_member
-from petcd.core.cluster import MemberInfo
+from petcd.core.cluster.startup import Action, Decision
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config
 from petcd.server.start import bootstrap
-from petcd.server.start.first_start import check_never_ran
+from petcd.server.start.identity import exit_error
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import WalNotFound
 
@@ -40,9 +40,8 @@ def test_a_long_start_without_a_terminal_logs_its_progress(monkeypatch, capsys):
 
 def test_a_start_is_retried_if_a_late_volume_can_explain_the_error(monkeypatch, tmp_path):
     config = default_config(str(tmp_path / "data"), wal_dir=str(tmp_path / "wal"))
-    started = MemberInfo(1, ("http://a:2380",), "a", ("http://a:2379",))
-    with pytest.raises(ConfigError) as no_data:
-        check_never_ran(Mock(members=[started]), 1)
+    no_data = exit_error(Decision(Action.REJECT), Mock(), Mock(), None)
+    assert isinstance(no_data, ConfigError)
     monkeypatch.setattr(bootstrap, "load_applied", lambda backend: (7, 1))
     with (
         closing(DataDir(path=config.data_dir, wal_dir=config.wal_dir)) as data,
@@ -50,6 +49,6 @@ def test_a_start_is_retried_if_a_late_volume_can_explain_the_error(monkeypatch, 
     ):
         bootstrap._empty_backend(data)
     no_database = WalNotFound(config.wal_dir, "no segment contains index 0")
-    for error in no_data.value, no_wal.value, no_database:
+    for error in no_data, no_wal.value, no_database:
         assert not etcd_member.is_permanent(error, config), error
     assert etcd_member.is_permanent(no_database, default_config(config.data_dir))

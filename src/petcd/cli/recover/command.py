@@ -271,7 +271,7 @@ def _print_next_steps(session: Session) -> None:
     session.console.line("""
 Next steps:
   1. Stop all other members of the old cluster, and run `etcdutl set-aside` for each.
-     With their old data they could form a second cluster that also accepts writes.
+     With their old data they could accept writes until they reach this member.
   2. Start this member with its usual configuration.
   3. Start each other member with --join and a client URL of this member.""")
 

@@ -245,6 +245,11 @@ class Membership:
         """The member, or None when unknown or removed."""
         return self._members.get(member_id)
 
+    @property
+    def removed_ids(self) -> frozenset[int]:
+        """The IDs of all removed members."""
+        return frozenset(self._removed)
+
     def is_removed(self, member_id: int) -> bool:
         """Return whether `member_id` belongs to a member that has been removed from the cluster."""
         return member_id in self._removed

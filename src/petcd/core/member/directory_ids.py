@@ -5,13 +5,10 @@ member IDs. Its Raft log cannot show which, because every bootstrap repeats the 
 terms. Each new data directory therefore gets a random ID in its WAL's metadata. A member publishes
 that ID with its attributes, and all members record it. Directories from before 0.4.0 have the ID 0.
 
-    "?M:D"         the claim of member M, whose timeline is pending, and whose directory is D
-    "M:D,M:D,..."  the claim of any other member: the directories that have run in its history
+    bucket `cluster`, key `petcdDirectories`: the timeline ID, and then the member ID and directory
+    ID of the first 16 members to start. A member's own is field 101 of its WAL's metadata.
 
-    bucket `cluster`, key `petcdDirectories`: the timeline ID, and then M and D for each of the
-    first 16 members to start. A member's own D is field 101 of its WAL's metadata.
-
-Two claims conflict if they give one member different directories.
+Two claims (`core.cluster.lineage`) conflict if they give one member different directories.
 
 * Safety: a bootstrap or a restore creates new directories, so an earlier disk conflicts with each
   pending member whose publication that disk has applied. The ID is durable before Raft runs, and
@@ -40,16 +37,6 @@ DIRECTORIES_KEY: Final = b"petcdDirectories"
 # initial members repeat in another history.
 RECORDS_MAX: Final = 16
 _RECORD: Final = struct.Struct(">QQ")
-
-
-def format_claim(records: dict[int, int]) -> str:
-    """Return the directory ID of each member ID as text."""
-    return ",".join(f"{member:016x}:{directory:016x}" for member, directory in records.items())
-
-
-def contradicts(pending: str, started: str) -> bool:
-    """Whether the claim `started` has another directory for the member that claims `pending`."""
-    return pending.startswith("?") and pending[1:18] in started and pending[1:] not in started
 
 
 def load(backend: Buckets, membership: Membership, timeline_ids: Sequence[int]) -> dict[int, int]:

@@ -18,27 +18,23 @@ etcd or a petcd release without timelines. A member that applied the first publi
 release, or that installed a snapshot from such a member, can lack a row that its peers have, or
 keep the row of the restored snapshot.
 
-Members exchange a *claim* about their timeline, and reject a peer with a conflicting claim:
+Members exchange a `Lineage`, and reject a peer whose lineage conflicts with their own. After
+--force-new-cluster, the previous lineage holds until the new timeline starts. Further keys:
 
-    "=ID"   every member has this timeline, because only petcd 0.3.0 or later has run in it
-    "~ID"   this member has this timeline, which an older release started; its peers may differ
-    "!ID"   this member was restored from this timeline, and its own timeline is pending
-    ""      unknown; also the claim of etcd and older petcd
-
-    key `petcdTimelineShared`: the timeline ID while "=" holds, and otherwise any other value
-    key `petcdTimelinesForced`: the IDs of the timelines that --force-new-cluster has ended
-
-A pending timeline has no ID to compare. A *peer claim* therefore adds a space and the claim of
-`directory_ids`, which covers that time. After --force-new-cluster, the previous claims cover it.
+    `petcdTimelineShared`   the timeline ID while its basis is SHARED, and otherwise any other value
+    `petcdTimelinesForced`  the IDs of the timelines that --force-new-cluster has ended
+    `petcdRecovered`        the cluster ID that `petcd recover` chose, 1 once that cluster has
+                            served a write, and the IDs of the timelines that the cluster replaces
 """
 
 import hashlib
-from functools import lru_cache
+from itertools import batched
 from typing import Final
 
 from petcd.base.buckets import Buckets
 from petcd.core.cluster import Membership
 from petcd.core.cluster.kinds import DIRECTORY_ID_LEVEL, RECONCILER_LEVEL, level_of
+from petcd.core.cluster.lineage import NO_LINEAGE, Basis, Lineage
 from petcd.core.cluster.membership import CLUSTER, MEMBERS_REMOVED
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.member import directory_ids
@@ -47,23 +43,12 @@ from petcd.core.raft.types import ConfChange, ConfChangeType
 TIMELINE_KEY: Final = b"petcdTimeline"
 SHARED_KEY: Final = b"petcdTimelineShared"
 FORCED_KEY: Final = b"petcdTimelinesForced"
+RECOVERED_KEY: Final = b"petcdRecovered"
 PENDING: Final = 0
 _NO_ID: Final = bytes(8)
 # The first feature level with timelines. Entries of earlier levels never start a timeline, so a
 # member that replays them later agrees with the members that applied them before their upgrade.
 _LEVEL_MIN: Final = 4
-
-
-def are_conflicting(one: str, other: str) -> bool:
-    """Whether two claims or peer claims prove that their members have different histories."""
-    one, _, ones = one.partition(" ")
-    other, _, others = other.partition(" ")
-    if directory_ids.contradicts(ones, others) or directory_ids.contradicts(others, ones):
-        return True
-    kinds = {one[:1], other[:1]}
-    if one[1:] == other[1:]:
-        return kinds in ({"!", "="}, {"!", "~"})
-    return kinds in ({"="}, {"=", "~"})
 
 
 def is_forced_removal(change: ConfChange | None) -> bool:
@@ -80,9 +65,7 @@ class Timeline:
         self.directory_id = directory_id
         self._backend = backend
         self._membership = membership
-        self._claim, self._claim_changes = "", -1
-        # Each peer stream repeats the comparison for every message.
-        self._are_conflicting = lru_cache(64)(are_conflicting)
+        self._lineage, self._lineage_changes = NO_LINEAGE, -1
 
     @property
     def id(self) -> int:
@@ -92,56 +75,46 @@ class Timeline:
         row = self._backend.get(CLUSTER, TIMELINE_KEY)
         return self._membership.cluster_id if row is None else int.from_bytes(row, "big")
 
-    def claim(self) -> str:
-        """Return this member's claim about its timeline ID."""
-        return self.peer_claim().partition(" ")[0]
-
-    def peer_claim(self) -> str:
-        """Return this member's claims about its timeline ID and about directory IDs."""
+    def lineage(self) -> Lineage:
+        """Return what this member claims about its history."""
         # Each entry or snapshot that changes the rows also changes the member list.
-        if self._claim_changes != self._membership.changes:
-            claim = self._read_claim()
-            self._claim = f"{claim} {self._read_directory_claim(claim)}".rstrip()
-            self._claim_changes = self._membership.changes
-        return self._claim
+        if self._lineage_changes != self._membership.changes:
+            self._lineage, self._lineage_changes = self._read_lineage(), self._membership.changes
+        return self._lineage
 
-    def _read_directory_claim(self, claim: str) -> str:
-        membership = self._membership
+    def _read_lineage(self) -> Lineage:
+        membership, (basis, timeline_id) = self._membership, self._read_basis()
         started = [member.id for member in membership.members() if member.client_urls]
         if not started and self.directory_id:
-            return "?" + directory_ids.format_claim({membership.local_id: self.directory_id})
-        # petcd 0.3.0 keeps no records, but the directories that it creates have the ID 0. Only "="
-        # proves that the stored levels are current, because etcd does not update them.
-        levels = {m: level_of(membership.kind_of(m) or "") for m in started if claim[:1] == "="}
-        older = {m: 0 for m, level in levels.items() if level < DIRECTORY_ID_LEVEL}
-        return directory_ids.format_claim(older | self._directories())
+            own = frozenset({(membership.local_id, self.directory_id)})
+            return Lineage(basis, timeline_id, own, is_pending=True)
+        # petcd 0.3.0 keeps no records, but the directories that it creates have the ID 0. Only
+        # SHARED proves that the stored levels are current, because etcd does not update them.
+        older = [m for m in started if level_of(membership.kind_of(m) or "") < DIRECTORY_ID_LEVEL]
+        directories = dict.fromkeys(older if basis is Basis.SHARED else (), 0) | self._directories()
+        return Lineage(basis, timeline_id, frozenset(directories.items()))
 
-    def _read_claim(self) -> str:
+    def _read_basis(self) -> tuple[Basis, int]:
         row, shared = (self._backend.get(CLUSTER, key) for key in (TIMELINE_KEY, SHARED_KEY))
         if self._membership.local is None:
-            return ""  # A new member may be replaying a timeline that has ended.
+            return Basis.UNKNOWN, 0  # A new member may be replaying a timeline that has ended.
         if self.id != PENDING and shared is None:
-            return f"~{self.id:016x}"
+            return Basis.OWN, self.id
         if self.id == PENDING and not self._has_removed():
-            return f"!{row.hex()}" if row else ""
-        # After --force-new-cluster, the old claim holds until the new timeline starts.
-        is_shared = shared != _NO_ID and row in (shared, _NO_ID) and not self._has_older()
-        return f"={shared.hex()}" if shared and is_shared else ""
+            return (Basis.RESTORED, int.from_bytes(row)) if row else (Basis.UNKNOWN, 0)
+        if shared and shared != _NO_ID and row in (shared, _NO_ID) and not self._has_older():
+            return Basis.SHARED, int.from_bytes(shared)
+        return Basis.UNKNOWN, 0
 
-    def has_run_before(self, claim: str) -> bool:
-        """Whether a peer's claim shows that this pending member's ID had another directory."""
-        own = self.peer_claim().partition(" ")[2]
-        return directory_ids.contradicts(own, claim.partition(" ")[2])
-
-    def rejects(self, sender_id: int, claim: str) -> bool:
-        """Whether this member must ignore the peer `sender_id`, which has made `claim`."""
-        own, membership = self.peer_claim(), self._membership
-        if claim == own or not self._are_conflicting(own, claim):
+    def rejects(self, sender_id: int, lineage: Lineage) -> bool:
+        """Whether this member must ignore the peer `sender_id`, which claims `lineage`."""
+        own, membership = self.lineage(), self._membership
+        if lineage == own or not own.conflicts_with(lineage):
             return False
         if membership.is_removed(sender_id):
             # A member that --force-new-cluster removed must learn of its removal. A member of an
             # unrelated history must not, because it would exit.
-            return "?" in claim or claim[1:17] not in self._forced()
+            return lineage.is_pending or lineage.timeline not in self._ids(FORCED_KEY)
         # A sole voter must notice the leader of another history (see `server.cycle.mailbox`).
         is_sole_voter = voters_of(membership.members()) == [membership.local]
         return not is_sole_voter or membership.get(sender_id) is not None
@@ -168,7 +141,7 @@ class Timeline:
         directory_ids.save(self._backend, self.id, self._directories() | {member_id: directory_id})
 
     def note_older_members(self) -> None:
-        """Give up the claim "=" for good if etcd or an older petcd has started in this timeline.
+        """Give up the basis SHARED for good if etcd or an older petcd has run in this timeline.
 
         Call this before an entry removes a member or replaces its published version.
         """
@@ -179,15 +152,41 @@ class Timeline:
         """Make a new timeline pending if `change` is a removal by --force-new-cluster."""
         if is_forced_removal(change):
             if self.id != PENDING:
-                forced = self._backend.get(CLUSTER, FORCED_KEY) or b""
-                self._backend.put(CLUSTER, FORCED_KEY, forced + self.id.to_bytes(8, "big"))
+                self._put_ids(FORCED_KEY, [*self._ids(FORCED_KEY), self.id])
             self._backend.put(CLUSTER, TIMELINE_KEY, _NO_ID)
 
-    def _forced(self) -> list[str]:
-        return (self._backend.get(CLUSTER, FORCED_KEY) or b"").hex(" ", 8).split()
+    def recover_as(self, cluster_id: int) -> None:
+        """Record that `petcd recover` makes the cluster `cluster_id` from this data."""
+        ended = {*self._recovery()[2:], *self._ids(FORCED_KEY), self.id} - {PENDING}
+        self._put_ids(RECOVERED_KEY, [cluster_id, False, *sorted(ended)])
+
+    def awaits_write(self) -> bool:
+        """Whether `petcd recover` has made this cluster, which has yet to serve a write."""
+        return self._recovery()[1:2] == [False]
+
+    def note_write(self) -> None:
+        """Record the first write of a cluster that `awaits_write`."""
+        cluster_id, _, *ended = self._recovery()
+        self._put_ids(RECOVERED_KEY, [cluster_id, True, *ended])
+
+    def replaced(self) -> frozenset[int]:
+        """Return the timelines whose members must stop, because their recovery is in use."""
+        return frozenset(() if self.awaits_write() else self._recovery()[2:])
+
+    def _recovery(self) -> list[int]:
+        """A cluster that was restored from a snapshot has the row of its source."""
+        row = self._ids(RECOVERED_KEY)
+        return row if row[:1] == [self._membership.cluster_id] else []
+
+    def _ids(self, key: bytes) -> list[int]:
+        row = self._backend.get(CLUSTER, key) or b""
+        return [int.from_bytes(each) for each in batched(row, 8, strict=False)]
+
+    def _put_ids(self, key: bytes, ids: list[int]) -> None:
+        self._backend.put(CLUSTER, key, b"".join(each.to_bytes(8) for each in ids))
 
     def _directories(self) -> dict[int, int]:
-        timeline_ids = [self.id, *(int(each, 16) for each in self._forced())]
+        timeline_ids = [self.id, *self._ids(FORCED_KEY)]
         return directory_ids.load(self._backend, self._membership, timeline_ids)
 
     def _has_removed(self) -> bool:

@@ -48,6 +48,11 @@ def is_write(data: bytes) -> bool:
         return not has_own_mark(data)
 
 
+def is_served_write(data: bytes, outcome: apply.Outcome) -> bool:
+    """Whether an applied entry is a write that has succeeded. A membership change yields a list."""
+    return not isinstance(outcome, Exception | list) and is_write(data)
+
+
 def last_write(log: Log, entries_max: int = _SEARCHED_ENTRIES_MAX) -> tuple[int, int]:
     """Return a term and index after which the log has no write: the last write's, if possible."""
     start = max(log.compacted, log.last - entries_max)

@@ -16,7 +16,7 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.observability.conditions import shareable
 from petcd.server.observability.member_state import Connectivity
-from petcd.server.start.force_check import initial_peer_urls
+from petcd.server.start.initial_cluster import initial_peer_urls
 from petcd.server.start.repair import peer_urls_on_join_hosts
 from petcd.transport.http1.client import HttpClient, Response
 from petcd.transport.tls.contexts import ClientTls, TlsError

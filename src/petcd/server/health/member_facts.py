@@ -213,7 +213,7 @@ class OwnFacts:
             verdict("the data is not loaded")
         elif running.engine.member.holds_proposals:
             held = "writes wait until the members that a forced recovery removed are stopped"
-            verdict(held if self._state.is_provisional(0) else "the member has been removed")
+            verdict(held if running.engine.member.fork else "the member has been removed")
         elif running.engine.context.memory.is_short:
             verdict("the member is almost out of memory")
         else:

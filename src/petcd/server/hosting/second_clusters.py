@@ -3,7 +3,8 @@
 Old members that still list this member call its peer port. After a restore onto other hosts, the
 two clusters have no address in common. An installed member therefore also calls the peer URLs that
 its description has retired, and tells the process there that it is retired. Both sides then log a
-condition with the other's peer URL. Nothing here affects Raft or the data.
+condition with the other's peer URL. The old members stop if `petcd recover` made the other cluster
+from theirs, and it has served a write (`server.start.identity_review`).
 """
 
 import asyncio
@@ -39,7 +40,10 @@ class SecondClusters:
         members: ClusterMembers,
         log: LogLines,
         now_s: Callable[[], float],
+        on_retired: Callable[[str], None],
     ) -> None:
+        """`on_retired` receives the peer URL of each caller that has retired this member."""
+        self._on_retired = on_retired
         self._config = config
         self._membership = membership
         self._members = members
@@ -62,6 +66,7 @@ class SecondClusters:
         self._quiet_until_s = quiet | {(url, has_retired_us): now_s + REPEAT_S}
         if has_retired_us:
             self._log.warn("another cluster has retired this member", source=url)
+            self._on_retired(url)
         else:
             self._log.warn("a former member runs in another cluster", source=url)
 

@@ -8,14 +8,16 @@ is enabled, as its metrics do.
 """
 
 import secrets
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from enum import StrEnum
 from typing import Protocol
 
+from petcd.base.data_faults import Fault
 from petcd.base.prometheus import Family, gauge
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.ids import parse_id
 from petcd.core.cluster.join_rules import Applicant
+from petcd.core.cluster.lineage import Lineage
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.core.cluster.startup import Candidate, Standing, shares_url, standing_of
 from petcd.core.member import Member
@@ -46,25 +48,26 @@ class MemberState:
 
     Attributes:
         member: Set once the data is loaded.
+        fault: Why the current step has not finished.
         repaired: The `Fault` because of which this start has replaced the member's data, or "".
     """
 
     def __init__(self) -> None:
         self.member: Member | None = None
+        self.fault = Fault.OTHER
         self.repaired = ""
         self.is_empty = False
         self.candidate: Candidate | None = None
         self.sees: tuple[str, ...] = ()
         self.initial: tuple[Candidate, ...] = ()
-        self.is_provisional: Callable[[int], bool] = lambda peer_id: False
         # 128 random bits, so that two processes differ even if their data, flags and clocks do not.
         self.process_id = secrets.token_hex(16)
         self._phase, self._reason = Phase.LOADING, ""
         self._network: Connectivity | None = None
 
-    def enter(self, phase: Phase, reason: str = "") -> None:
+    def enter(self, phase: Phase, reason: str = "", fault: Fault = Fault.OTHER) -> None:
         """Record the current step, and why that step has not finished."""
-        self._phase, self._reason = phase, real_paths(reason)
+        self._phase, self._reason, self.fault = phase, real_paths(reason), fault
 
     def forget_directory(self) -> None:
         """Withdraw what the member has reported about a data directory without data."""
@@ -84,7 +87,7 @@ class MemberState:
     def reason(self) -> str:
         """Return what the member is waiting for, or ""."""
         member, network = self.member, self._network
-        if member is not None and member.holds_proposals and self.is_provisional(0):
+        if member is not None and member.holds_proposals and member.fork:
             return "members that --force-new-cluster has removed may still have a quorum"
         if member is None or network is None or member.leader_id:
             return self._reason
@@ -111,7 +114,7 @@ class MemberState:
             member_id=member.id,
             cluster_id=member.membership.cluster_id,
             timeline_id=member.timeline_id,
-            timeline_claim=member.applier.timeline.claim(),
+            timeline_claim=member.applier.timeline.lineage().timeline_text,
             last_term=log.last_term,
             last_index=log.last,
             revision=member.store.revision,
@@ -147,9 +150,7 @@ class MemberState:
         if self.initial and is_forming and (is_initial or not member.applier.users.enabled):
             body["initial"] = self.initial
         if "member" in query:
-            is_provisional = self.is_provisional(parse_id(query["member"][0]))
-            about = _about_requester(member, query, is_provisional)
-            body.update(about, process_id=self.process_id)
+            body.update(_about_requester(member, query), process_id=self.process_id)
         return body
 
     def families(self) -> list[Family]:
@@ -163,24 +164,24 @@ def _label(member: MemberInfo) -> str:
     return f"{member.name or format_id(member.id)} ({','.join(member.peer_urls)})"
 
 
-def _about_requester(
-    member: Member, query: Mapping[str, Sequence[str]], is_provisional: bool
-) -> dict[str, object]:
+def _about_requester(member: Member, query: Mapping[str, Sequence[str]]) -> dict[str, object]:
     asked_id, membership = parse_id(query["member"][0]), member.membership
     applicant = Applicant(query.get("name", [""])[0], tuple(query.get("peer", ())))
     replica = member.node.replicas.get(asked_id)
     # A clone of the leader asks with the leader's ID.
     own_match = member.log.durable if asked_id == member.id and member.is_leader else 0
     standing = standing_of(membership, asked_id, applicant)
-    claim = " ".join(query.get(name, [""])[0] for name in ("timeline", "directories")).rstrip()
-    if member.applier.timeline.rejects(asked_id, claim):
+    lineage = Lineage.parse(*(query.get(name, [""])[0] for name in ("timeline", "directories")))
+    if member.applier.timeline.rejects(asked_id, lineage):
         standing = Standing.OTHER_HISTORY
     return {
         "standing": standing,
-        "provisional": is_provisional,
+        "provisional": member.is_provisional(asked_id),
         "last_write": member.fork.last_write if member.fork else last_write(member.log),
         "has_writes": may_have_writes(member.log, member.store.revision),
         "lists_urls": any(shares_url(peer, applicant) for peer in membership.members()),
         "acknowledged": own_match if replica is None else replica.match,
         "voters": [format_id(voter.id) for voter in voters_of(membership.members())],
+        "timeline_id": format_id(member.timeline_id),
+        "replaces": [format_id(each) for each in sorted(member.applier.timeline.replaced())],
     }

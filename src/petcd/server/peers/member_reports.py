@@ -1,4 +1,4 @@
-"""Fetches `GET /petcd/state` from other members, for the decisions of `core.cluster.startup`.
+"""Fetches `GET /petcd/state` from other members, for `server.start.survey`.
 
 etcd responds with 404, and only once it serves clients. Its response therefore proves
 that a cluster exists, but says nothing about the requester's identity.
@@ -13,6 +13,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from petcd.api.http import STATE_PATH
+from petcd.base.data_faults import Fault
 from petcd.core.cluster.ids import parse_id
 from petcd.core.cluster.startup import Candidate, Report, Silence, Standing
 from petcd.server.config.flag_texts import ConfigError
@@ -99,6 +100,8 @@ def _report(body: Any) -> Report:
         has_writes=body.get("has_writes") is not False,
         process_id=str(body.get("process_id", "")),
         voters=frozenset(parse_id(str(each)) for each in body.get("voters", ())),
+        timeline_id=parse_id(str(body.get("timeline_id", 0))),
+        replaces=frozenset(parse_id(str(each)) for each in body.get("replaces", ())),
     )
 
 
@@ -117,9 +120,9 @@ class Waiting:
         self._state, self._phase, self._log, self._message = state, phase, log, message
         self._reported = ("", 0.0)
 
-    async def pause(self, why: str) -> None:
+    async def pause(self, why: str, fault: Fault = Fault.OTHER) -> None:
         """Wait for `RETRY_S`."""
-        self._state.enter(self._phase, why)
+        self._state.enter(self._phase, why, fault)
         now_s = asyncio.get_running_loop().time()
         if why != self._reported[0] or now_s - self._reported[1] >= REPORT_S:
             self._reported = (why, now_s)

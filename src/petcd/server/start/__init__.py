@@ -5,18 +5,14 @@ Start reading at `data_on_disk`, which chooses between a restart and a first sta
     restarting         loads existing data, and runs the repair and the identity check
     bootstrap          creates or opens the member's files, also those of a joining member
     first_start        the identity of a new member that has --initial-cluster (initial_cluster)
-    join_steps         the steps of --join, their connections and the join record
+    join_steps         the steps of --join, and their connections
     bootstrap_expect   agrees on the initial members with the members at the --join URLs
-    identity           checks that the stored member ID is still this member's
-    identity_review    repeats that check while the member runs, and handles a removal
+    identity           checks whether the member may run: `core.cluster.identity` decides by
+                       its own data (local, record) and by what the others say (survey)
+    identity_review    repeats that check while the member runs (old_callers)
     discovery          finds the initial members through DNS or a discovery service
     opening            builds the member from the WAL and the database
-    force_flag         decides whether --force-new-cluster acts
-    force_check        finds out whether the cluster needs that recovery
     force_new_cluster  rewrites the Raft log for --force-new-cluster
-    recovery           the states of a forced recovery while the member runs
-    removed_id         keeps a removed ID from bootstrapping again
-    lost_wal           lets a member with a corrupt WAL rejoin with a new ID
     repair             replaces a corrupt database with a peer's (repair_donors, repair_copy)
     host_lookup        resolves peer URLs in order to compare them
     versions           the etcd versions that this member is compatible with

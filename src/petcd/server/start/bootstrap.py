@@ -21,10 +21,9 @@ from petcd.core.member.meta import load_applied
 from petcd.server.config.flag_values import AUTO
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
-from petcd.server.start.first_start import FirstStart
 from petcd.server.start.initial_cluster import bootstrap_members_of
 from petcd.server.start.opening import DataUnusable as DataUnusable
-from petcd.server.start.opening import Opened, Opening, wal_start
+from petcd.server.start.opening import FirstStart, Opened, Opening, wal_start
 from petcd.server.start.repair import check_alarm
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt, CommitsOutOfOrder

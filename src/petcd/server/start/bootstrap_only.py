@@ -7,11 +7,10 @@ whether the responses at the --join URLs rule out an existing cluster.
 
 import os
 import secrets
-from collections.abc import Sequence
 from dataclasses import replace
-from urllib.parse import urlsplit
 
 from petcd.core.cluster import format_id
+from petcd.core.cluster.identity import Data
 from petcd.core.cluster.startup import Silence, bootstrap_obstacle
 from petcd.core.cluster.v2_store import MemberRecords
 from petcd.core.member.initial_auth import LOCKED, auth_entries
@@ -20,20 +19,23 @@ from petcd.server.config.bcrypt_hashes import hash_at
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
-from petcd.server.observability.log import LogLines
-from petcd.server.peers.member_reports import fetch_reports, join_client
+from petcd.server.observability.log import Logger
 from petcd.server.start.bootstrap import check_unused, has_run
 from petcd.server.start.bootstrap_expect import was_in_cluster
-from petcd.server.start.first_start import first_start_in
+from petcd.server.start.first_start import first_start
+from petcd.server.start.identity import IdentityCheck
 from petcd.server.start.initial_cluster import bootstrap_members
+from petcd.server.start.local import from_flags
 from petcd.server.start.member_directory import Position, Tail, write_member_dir
 from petcd.server.start.opening import founding_entries
+from petcd.server.start.repair import peer_urls_on_join_hosts
+from petcd.server.start.survey import survey, with_join_urls
 from petcd.storage.datadir import DataDir, remove_unfinished, remove_unused_member
 from petcd.storage.directory_lock import DirectoryLock
 from petcd.transport.http1.client import HttpClient
 
 
-async def bootstrap_only(config: ServerConfig, peers: HttpClient, log: LogLines) -> None:
+async def bootstrap_only(config: ServerConfig, peers: HttpClient, log: Logger) -> None:
     """Create the data directory, unless it has data. Raises ConfigError and StorageError."""
     if config.initial_cluster_state != "new" or config.discovery.is_enabled:
         raise ConfigError(
@@ -49,7 +51,7 @@ async def bootstrap_only(config: ServerConfig, peers: HttpClient, log: LogLines)
 
 
 async def _bootstrap(
-    lock: DirectoryLock, config: ServerConfig, peers: HttpClient, log: LogLines
+    lock: DirectoryLock, config: ServerConfig, peers: HttpClient, log: Logger
 ) -> None:
     if not os.path.isdir(os.path.join(lock.path, "member")):
         remove_unfinished(lock)
@@ -59,7 +61,7 @@ async def _bootstrap(
         return
     check_unused(data_dir)
     await _check_no_cluster(config, data_dir, peers)
-    start = await first_start_in(data_dir, config, peers, log)
+    start = await first_start(config, IdentityCheck(config, data_dir, peers, log))
     remove_unused_member(data_dir)
     identity, entries = start.identity, founding_entries(start.initial_members)
     password, root_hash = config.initial_root_password, LOCKED
@@ -88,22 +90,14 @@ async def _check_no_cluster(config: ServerConfig, data_dir: DataDir, peers: Http
             f"not bootstrapping: {config.data_dir} shows that a cluster already exists; start this "
             "member without --bootstrap-only to join that cluster"
         )
-    async with join_client(config.join) as client:
-        responses = await fetch_reports(client, config.join.urls, config.request_timeout_s)
+    local = from_flags(config, Data.NONE)
+    responses = (await survey(config, peers, local)).responses
     obstacle = bootstrap_obstacle(config.bootstrap_expect, responses)
     if not obstacle:
         # A member that waits for its quorum may respond only on its peer port.
-        absent = [url for url, each in responses.items() if isinstance(each, Silence)]
-        urls = _peer_urls_at(absent, config.initial_advertise_peer_urls)
-        obstacle = bootstrap_obstacle(0, await fetch_reports(peers, urls, config.request_timeout_s))
+        absent = tuple(url for url, each in responses.items() if isinstance(each, Silence))
+        urls = peer_urls_on_join_hosts(with_join_urls(config, absent))
+        found = await survey(with_join_urls(config, ()), peers, local, urls)
+        obstacle = bootstrap_obstacle(0, found.responses)
     if obstacle:
         raise ConfigError(f"not bootstrapping: {obstacle}")
-
-
-def _peer_urls_at(client_urls: Sequence[str], own_peer_urls: Sequence[str]) -> list[str]:
-    """Return the URLs with this member's peer scheme and port on the hosts of `client_urls`."""
-    hosts = {
-        urlsplit(url).netloc.rpartition(":")[0] for url in client_urls if url.startswith("http")
-    }
-    own = [urlsplit(url) for url in own_peer_urls if url.startswith("http")]
-    return sorted({f"{url.scheme}://{host}:{url.port}" for host in hosts for url in own})

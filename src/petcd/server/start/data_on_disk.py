@@ -17,8 +17,9 @@ from dataclasses import replace
 from functools import partial
 
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
-from petcd.base.data_faults import Fault, fault_in
+from petcd.base.data_faults import Fault
 from petcd.core.cluster import MemberInfo
+from petcd.core.cluster.startup import Candidate
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
@@ -34,12 +35,12 @@ from petcd.server.start.bootstrap_expect import (
 )
 from petcd.server.start.bootstrap_only import bootstrap_only
 from petcd.server.start.directory_watch import DirectoryWatch, find_loss
-from petcd.server.start.first_start import FirstStart, first_start_in
-from petcd.server.start.force_flag import check_record, record_use
-from petcd.server.start.identity import MustRejoin
-from petcd.server.start.join_steps import Joining, JoinRecord, join_link, read_record, write_record
+from petcd.server.start.first_start import first_start
+from petcd.server.start.identity import IdentityCheck, MustRejoin
+from petcd.server.start.join_steps import Joining, join_link
 from petcd.server.start.late_volume import VOLUME_WAIT_S, is_on_own_volume
-from petcd.server.start.opening import Opened
+from petcd.server.start.opening import FirstStart, Opened
+from petcd.server.start.record import JoinRecord, read_record, update_record
 from petcd.server.start.required_auth import check_restored_data
 from petcd.server.start.restarting import Restart, closed_by, in_thread
 from petcd.storage.anchors import Held, show_real_paths
@@ -160,8 +161,8 @@ class DataOnDisk:
             config = await self._discover(lock, state)
         state.enter(Phase.LOADING)
         data_dir = self._open_directory(lock)
-        check_record(config, data_dir)
         peers = HttpClient(config.peer_dial_timeout_s, tls.dialing)
+        IdentityCheck(config, data_dir, peers, log).check_record()
         opened: Opened | None = None
         existing: Sequence[MemberInfo] = ()
         with ExitStack() as files:
@@ -172,7 +173,7 @@ class DataOnDisk:
                         data_dir = self._open_directory(lock)
                 if opened is None:
                     if config.force_new_cluster:
-                        record_use(data_dir)
+                        update_record(data_dir, had_force_flag=True)
                     check_unused(data_dir)
                     self._is_waiting = True
                     first = await self._first_start(config, data_dir, peers, state, was_set_aside)
@@ -185,7 +186,7 @@ class DataOnDisk:
             check_restored_data(config, opened.member)
             files.pop_all()  # The caller closes the files from here on.
         self._files = [f for f in (opened.backend, opened.wal) if isinstance(f, LmdbBackend | Wal)]
-        record = read_record(data_dir) if config.join.urls else None
+        record = read_record(data_dir).joining if config.join.urls else None
         has_new_id = (
             bool(existing) and record is not None and record.old_id not in (0, opened.member.id)
         )
@@ -212,7 +213,7 @@ class DataOnDisk:
             return await restart.run()
         except MustRejoin as rejoin:
             self._log.warn("joining the cluster with a new member ID", reason=rejoin.why)
-            restart.state.repaired = fault_in(rejoin.why)
+            restart.state.repaired = "" if rejoin.fault is Fault.OTHER else rejoin.fault.kind
         restart.files.close()
         begin_setting_aside(restart.data_dir)
         return None
@@ -229,15 +230,16 @@ class DataOnDisk:
         log = self._log
         if config.join.urls:
             state.is_empty = not was_in_cluster(data_dir)
-            may_bootstrap = config.bootstrap_expect and state.is_empty
-            initial = await agree_on_members(config, data_dir, state, log) if may_bootstrap else ()
+            initial: tuple[Candidate, ...] = ()
+            if config.bootstrap_expect and state.is_empty:
+                initial = await agree_on_members(config, data_dir, peers, state, log)
             if not initial:
                 # Outdated data proves no loss: it may be an old copy in the mount point.
                 is_lost = was_set_aside or state.repaired == Fault.CORRUPT
                 wait_s = 0 if is_lost or is_on_own_volume(config.data_dir) else VOLUME_WAIT_S
                 return await self._join(config, data_dir, peers, state, wait_s)
             config = with_members(config, initial)
-        return await first_start_in(data_dir, config, peers, log)
+        return await first_start(config, IdentityCheck(config, data_dir, peers, log))
 
     async def _join(
         self,
@@ -255,13 +257,13 @@ class DataOnDisk:
 
         def save(record: JoinRecord) -> None:
             state.is_empty = False
-            write_record(data_dir, record)
+            update_record(data_dir, joining=record)
 
         state.enter(Phase.JOINING)
         self._log.info("joining a cluster", urls=list(config.join.urls))
         async with join_link(config, peers) as link:
             joining = Joining(config, link, self._log, lambda why: state.enter(Phase.JOINING, why))
-            return await joining.add(read_record(data_dir), save, volume_wait_s)
+            return await joining.add(read_record(data_dir).joining, save, volume_wait_s)
 
     def _open_directory(self, lock: DirectoryLock) -> DataDir:
         log = self._log

@@ -5,7 +5,7 @@
 
 Configuration changes that remove the other members are appended, and the whole log is marked as
 committed. The data, cluster ID and member ID are preserved. The other members' IDs are removed
-permanently. `force_flag` and `force_check` decide whether the flag may take effect.
+permanently. `core.cluster.identity` decides whether the flag may take effect.
 
 etcd drops the entries after the stored commit index. That index lags, so those entries can be the
 last copy of acknowledged writes. Keeping them is safe, because a write that was not acknowledged

@@ -1,230 +1,244 @@
-"""Checks that a member's stored ID is still its own, before the member runs Raft.
+"""Checks a member's identity before it runs Raft: surveys, decides, and carries out the decision.
 
-`core.cluster.startup.decide_identity` has the rules. A member with --join asks the --join URLs and
-its stored peers, because either list may be outdated. A member without --join asks only if its peer
-URLs have changed, and only whether the original still runs at the stored URLs.
-
-`identity_review` repeats the check while the member runs.
+`core.cluster.identity` has the cases. `identity_review` repeats the check while the member runs.
 """
 
-import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection
 from contextlib import suppress
-from dataclasses import replace
-from urllib.parse import urlencode
 
-from petcd.base.reasons import REMOVED
-from petcd.client.errors import ClientError
-from petcd.core.cluster import MemberInfo, format_id
-from petcd.core.cluster.join_rules import Applicant
-from petcd.core.cluster.quorum_check import voters_of
-from petcd.core.cluster.startup import (
-    Action,
-    Decision,
-    Report,
-    Responses,
-    Standing,
-    Stored,
-    decide_identity,
-    may_confirm,
+from petcd.base.data_faults import Fault
+from petcd.base.frozen import Frozen
+from petcd.core.cluster.identity import (
+    Data,
+    Local,
+    Survey,
+    decide,
+    removers,
     rollback_witnesses,
-    shares_url,
-    standing_as,
-    standing_of,
+    successors,
 )
-from petcd.core.member import Member
-from petcd.core.member.writes import last_write
-from petcd.core.raft.changes import decode_conf_change
-from petcd.core.raft.errors import ConfChangeCorrupt
-from petcd.core.raft.types import ConfChangeType, Entry
+from petcd.core.cluster.startup import Action, Decision, RemoteCluster, Report, Standing
+from petcd.core.member.meta import load_conf_state, load_wal_start
+from petcd.core.member.writes import shows_writes
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
-from petcd.server.observability.log import LogLines
+from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
-from petcd.server.peers.member_reports import Waiting, fetch_reports, join_client
-from petcd.server.start.join_steps import Link, explain, join_link, list_members
-from petcd.server.start.opening import DataUnusable
-from petcd.server.start.repair import members_in
+from petcd.server.peers.member_reports import Waiting
+from petcd.server.start.initial_cluster import initial_peer_urls
+from petcd.server.start.intact_rows import read_hints
+from petcd.server.start.local import from_files, from_flags, from_member
+from petcd.server.start.opening import DataUnusable, Opened
+from petcd.server.start.record import (
+    Recovery,
+    migrate_record,
+    read_record,
+    record_path,
+    update_record,
+)
+from petcd.server.start.survey import confirm, survey
+from petcd.storage.datadir import DataDir
+from petcd.storage.errors import BackendCorrupt, WalCorrupt, WalError
+from petcd.storage.wal.reader import read_metadata
 from petcd.transport.http1.client import HttpClient
+from petcd.wire.codec import DecodeError
+from petcd.wire.internal import Metadata
 
 
 class MemberRemoved(Exception):
     """This member has been removed from the cluster and cannot start."""
 
+    fault = Fault.NEEDS_NEW_ID
+
     def __init__(self) -> None:
-        super().__init__(REMOVED)
+        super().__init__("the member has been permanently removed from the cluster")
 
 
 class MustRejoin(Exception):
     """This member, which has --join, needs a new ID."""
 
-    def __init__(self, why: str) -> None:
+    def __init__(self, why: str, fault: Fault = Fault.OTHER) -> None:
         super().__init__(f"{why}; a restart rejoins this member")
-        self.why = why
+        self.why, self.fault = why, fault
 
 
-class IdentityCheck:
-    """Collects evidence about the stored ID of one member, and decides by that evidence."""
+class IdentityCheck(Frozen):
+    """The checks of one start. Each raises OSError, or the error of `exit_error`."""
 
-    def __init__(self, config: ServerConfig, member: Member, peers: HttpClient) -> None:
-        self._config, self._member, self._peers = config, member, peers
-        self._applicant = Applicant(config.name, tuple(sorted(config.initial_advertise_peer_urls)))
+    config: ServerConfig
+    data_dir: DataDir
+    peers: HttpClient
+    log: Logger
 
-    def stored(self) -> Stored:
-        """Describe the member's data as it is now."""
-        return stored_identity(self._member, self._applicant)
+    def check_record(self) -> None:
+        """Fail after an abandoned recovery, and forget a flag that has been removed."""
+        migrate_record(self.data_dir)
+        if read_record(self.data_dir).recovery is Recovery.ABANDONED:
+            raise _abandoned(self.data_dir)
+        if not self.config.force_new_cluster:
+            update_record(self.data_dir, had_force_flag=False)
 
-    def other_urls(self, *, of_peers: bool) -> list[str]:
-        """Return the stored peer URLs that are not in this process's flags.
+    async def check_new_id(
+        self, own: Metadata, urls: Collection[str] = (), listed: RemoteCluster | None = None
+    ) -> Survey:
+        """Check the ID of a member without data against the lists at `urls`, or `listed`."""
+        local = self._with_record(from_flags(self.config, Data.NEW, own.ClusterID, own.NodeID))
+        found = await survey(self.config, self.peers, local, urls)
+        self.carry_out(
+            local, found._replace(lists={"": listed, **found.lists}) if listed else found
+        )
+        update_record(self.data_dir, removed_id=0, removed_by=())
+        return found
 
-        Without `of_peers`, these are only the URLs at which the original of a copy would run.
+    async def must_force(self) -> bool:
+        """Whether --force-new-cluster acts on this data. Also raises StorageError."""
+        if not read_record(self.data_dir).had_force_flag:
+            self.carry_out(*await self._look_for_quorum(Data.FLAGGED))
+            return True
+        try:
+            decision = decide(*await self._look_for_quorum(Data.FLAGGED_AGAIN))
+        except (BackendCorrupt, WalCorrupt, ConfigError) as error:  # An ordinary start may succeed.
+            decision = Decision(Action.RUN, f"cannot look for a quorum: {error}")
+        if decision.action is Action.RUN:
+            self.log.warn(
+                "ignoring --force-new-cluster, which an earlier start had too",
+                reason=decision.reason,
+                advice=f"remove the flag. To recover again, delete {record_path(self.data_dir)} "
+                "and restart",
+            )
+        return decision.action is Action.FORCE
+
+    async def _look_for_quorum(self, data: Data) -> tuple[Local, Survey]:
+        local = from_files(self.config, data, self.data_dir, self.log)
+        # No member connects to a copy that has its own name and peer URLs.
+        is_separate_copy = local.standing is Standing.OTHER and not local.joins
+        if is_separate_copy or decide(local, Survey()).action is not Action.FORCE:
+            return local, Survey()
+        urls = (local.peer_urls - local.original_urls) | initial_peer_urls(self.config)
+        return local, await survey(self.config, self.peers, local, urls)
+
+    async def may_rejoin(self) -> bool:
+        """Whether a member whose ID is lost may set its data aside.
+
+        Otherwise the member exits, and its files stay in place for `petcd recover`.
         """
-        known, own_id = known_members(self._member), self._member.id
-        asked = [each for each in known if not shares_url(each, self._applicant)]
-        if not of_peers:
-            # The copy of a one-member cluster has no peers that it could disturb.
-            has_peers = any(each.id != own_id for each in known)
-            asked = [each for each in asked if each.id == own_id and has_peers]
-        return sorted({url for each in asked for url in each.peer_urls})
+        config, data_dir = self.config, self.data_dir
+        with suppress(WalError, DecodeError, ConfigError):
+            own = Metadata.decode(read_metadata(data_dir.wal_path))
+            hints = read_hints(data_dir.db_path, cluster_id=own.ClusterID, member_id=own.NodeID)
+            if hints.timeline is not None:
+                local = from_flags(config, Data.ID_LOST, own.ClusterID, own.NodeID)
+                local = local._replace(lineage=hints.timeline.lineage())
+                found = await survey(config, self.peers, local)
+                found = await confirm(config, self.peers, local, found)
+                return decide(local, found).action is Action.REJOIN
+        return False
 
-    async def ask(
-        self, peer_urls: Sequence[str], *, removed: bool = False, at_join_urls: bool = True
-    ) -> dict[str, Report]:
-        """Return the reports of the members that respond at `peer_urls` and the --join URLs.
+    async def check_stored_id(self, opened: Opened, state: MemberState) -> None:
+        """Return once the loaded member may run with its stored ID.
 
-        A member that this member has removed must not stop it, and counts only with `removed`.
+        A member with --join asks the --join URLs and its stored peers, because either list may be
+        outdated. Any other member asks only whether the original of a copy still runs.
         """
-        config, member, (name, own_urls) = self._config, self._member, self._applicant
-        fields = {"member": format_id(member.id), "name": name, "peer": own_urls}
-        claim = member.applier.timeline.peer_claim()
-        fields["timeline"], _, fields["directories"] = claim.partition(" ")
-        query = urlencode(fields, doseq=True, errors="replace")
-        timeout_s, join_urls = config.peer_dial_timeout_s, config.join.urls if at_join_urls else ()
+        config, peers, member = self.config, self.peers, opened.member
+        local = self._with_record(from_member(config, Data.LOADED, member))
+        # The member had no write when it recorded its removal, but may truncate its log later.
+        if shows_writes(member.log, member.store.revision):
+            local = local._replace(removed_by=())
+        if _is_newly_restored(opened):
+            restored = local._replace(data=Data.RESTORED)
+            urls = local.peer_urls - local.original_urls
+            self.carry_out(restored, await survey(config, peers, restored, urls))
+        urls = local.peer_urls if local.joins else local.original_urls
+        waiting = Waiting(
+            state, Phase.WAITING, self.log, "waiting to verify this member's identity"
+        )
+        witnesses: dict[str, Report] = {}
+        while True:
+            found = await survey(config, peers, local, urls)
+            found = found._replace(responses={**found.responses, **witnesses})
+            found = await confirm(config, peers, local, found)
+            decision = self.carry_out(local, found)
+            if decision.action is Action.RUN:
+                update_record(self.data_dir, removed_id=0, removed_by=(), replaced_by=())
+                return
+            # A leader that steps down forgets the rollback, but this member could still help to
+            # elect a leader that lacks committed entries. A quorum of two includes the witness.
+            if len(local.voters) > 2 and not witnesses:
+                witnesses = {f"{r.member_id:x}": r for r in rollback_witnesses(local, found)}
+            await waiting.pause(decision.reason, decision.fault)
 
-        async def ask_join_urls() -> Responses:
-            with suppress(ConfigError):  # A member with data starts without its --join certificate.
-                async with join_client(config.join) as client:
-                    return await fetch_reports(client, join_urls, timeout_s, query)
-            return {}
+    def _with_record(self, local: Local) -> Local:
+        record = read_record(self.data_dir)
+        removed_by = record.removed_by if record.removed_id == local.member_id else ()
+        return local._replace(removed_by=removed_by, replaced_by=record.replaced_by)
 
-        at_peers = fetch_reports(self._peers, peer_urls, timeout_s, query)
-        return {
-            url: report
-            for responses in await asyncio.gather(ask_join_urls(), at_peers)
-            for url, report in responses.items()
-            if isinstance(report, Report)
-            if removed or not member.membership.is_removed(report.member_id)
-        }
-
-    async def decide(self, reports: dict[str, Report], earlier: Sequence[Report] = ()) -> Decision:
-        """Decide by `reports` and `earlier` reports, with a quorum's confirmation if necessary.
-
-        Only a --join URL can confirm, because a member that rejoins has no other way to join.
-        """
-        join, stored, evidence = self._config.join, self.stored(), [*reports.values(), *earlier]
-        decision = decide_identity(stored, evidence, joins=bool(join.urls))
-        if decision.action is not Action.WAIT:
-            return decision
-        obstacle = "no member of its cluster serves clients"
-        if urls := tuple(u for u in join.urls if u in reports and may_confirm(stored, reports[u])):
-            try:
-                config = replace(self._config, join=replace(join, urls=urls))
-                async with join_link(config, self._peers) as link:
-                    confirmed = await confirmed_standing(link, stored, self._applicant)
-                decision = decide_identity(stored, evidence, joins=True, confirmed=confirmed)
-                obstacle = "the cluster that responds does not know this member"
-            except (ClientError, ConfigError) as error:
-                obstacle = _obstacle(error)
-        if decision.action is not Action.WAIT:
-            return decision
-        why = f"waiting for a quorum without this member at the --join URLs: {obstacle}"
-        return Decision(Action.WAIT, f"{decision.reason}; {why}")
+    def carry_out(self, local: Local, found: Survey) -> Decision:
+        """Decide, and raise the error if the decision ends this start."""
+        decision = decide(local, found)
+        if error := exit_error(decision, local, found, self.data_dir):
+            raise error
+        return decision
 
 
-def _obstacle(error: ClientError | ConfigError) -> str:
-    try:
-        return explain(error) if isinstance(error, ClientError) else str(error)
-    except ConfigError as cause:
-        return str(cause)
+def exit_error(
+    decision: Decision, local: Local, found: Survey, data_dir: DataDir | None
+) -> Exception | None:
+    """Return the error if `decision` ends this run, and record what later starts must remember.
 
-
-async def check_identity(
-    config: ServerConfig, member: Member, peers: HttpClient, state: MemberState, log: LogLines
-) -> str:
-    """Return why the member must set its data aside and join again, or "" if it may run.
-
-    Raises MemberRemoved and DataUnusable.
+    The error is a ConfigError if a later start can succeed, for example with a volume that has yet
+    to be mounted. Raises OSError.
     """
-    check = IdentityCheck(config, member, peers)
-    stored, urls = check.stored(), check.other_urls(of_peers=bool(config.join.urls))
-    waiting = Waiting(state, Phase.WAITING, log, "waiting to verify this member's identity")
-    witnesses: list[Report] = []
-    while True:
-        reports = await check.ask(urls)
-        decision = await check.decide(reports, witnesses)
-        if decision.action is Action.REMOVED:
-            raise MemberRemoved
-        if decision.action is Action.REFUSE:
-            raise DataUnusable(decision.reason)
-        if decision.action is not Action.WAIT:
-            return decision.reason
-        # A leader that steps down forgets the rollback, but this member could still help to elect
-        # a leader that lacks committed entries. With two voters, each quorum includes the witness.
-        if len(stored.voters) > 2:
-            witnesses = witnesses or rollback_witnesses(stored, list(reports.values()))
-        await waiting.pause(decision.reason)
+    why, fault = decision.reason, decision.fault
+    match decision.action:
+        case Action.REJOIN | Action.RESTART:
+            return MustRejoin(why, fault)
+        case Action.REMOVED:
+            return MemberRemoved()
+        case Action.REFUSE:
+            return DataUnusable(why, fault=fault)
+        case Action.REJECT:
+            return ConfigError(why, fault=fault)
+        case _ if data_dir is None:  # A member in memory was neither forced nor recovered.
+            return None
+        case Action.ID_REMOVED:
+            urls = tuple(removers(local, found))
+            update_record(data_dir, removed_id=local.member_id, removed_by=urls)
+            return ConfigError(why, fault=fault)
+        case Action.RETIRE:
+            update_record(data_dir, replaced_by=tuple(successors(local, found)))
+            return DataUnusable(
+                f"{why}. This member's data may have writes that the new cluster lacks. Move the "
+                "data directory away, and join that cluster. To run this data instead, stop that "
+                f"cluster and delete {record_path(data_dir)}",
+                fault=fault,
+            )
+        case Action.REJECT_FLAG:
+            # Otherwise the flag would act at some later start at which no peer responds.
+            update_record(data_dir, had_force_flag=True)
+            return ConfigError(
+                f"--force-new-cluster would split this member from a working cluster: {why}. "
+                "Remove the flag. To give up the other members and their newer writes, stop them "
+                f"and delete {record_path(data_dir)}. To run a copy of the data, also give it "
+                "another --name and other peer URLs, and no --join"
+            )
+        case Action.ABANDON:
+            update_record(data_dir, recovery=Recovery.ABANDONED)
+            kind = ConfigError if local.data is Data.FLAGGED else DataUnusable
+            return kind(f"{_abandoned(data_dir)} ({why})")
+    return None
 
 
-async def confirmed_standing(link: Link, stored: Stored, applicant: Applicant) -> Standing | None:
-    """Return the standing of the stored ID in a linearizable member list.
-
-    The result is None if the list is from another cluster. Raises ClientError and ConfigError.
-    """
-    cluster_id, members = await list_members(link)
-    if cluster_id != stored.cluster_id:
-        return None
-    # etcd 3.4 lists its members without a quorum. This check rejects that version, and any other
-    # cluster that the member could not join after it has set its data aside.
-    await link.check_peers(cluster_id, [m for m in members if not shares_url(m, applicant)])
-    found = (standing_as(each, applicant) for each in members if each.id == stored.member_id)
-    return next(found, Standing.UNKNOWN)
-
-
-def stored_identity(member: Member, applicant: Applicant) -> Stored:
-    """Describe the data of a member for a process that has the flags of `applicant`."""
-    known, membership = known_members(member), member.membership
-    standing = standing_of(membership, member.id, applicant)
-    records = {standing_as(each, applicant) for each in known if each.id == member.id}
-    if records and not member.is_removed:
-        standing = Standing.MEMBER if Standing.MEMBER in records else Standing.OTHER
-    added = voters_added_by(_unapplied(member))
-    return Stored(
-        cluster_id=membership.cluster_id,
-        member_id=member.id,
-        standing=standing,
-        last_index=member.log.last,
-        term=member.term,
-        voters=frozenset({voter.id for voter in voters_of(known)} | added),
-        is_alone={each.id for each in known} == {member.id},
-        last_write=last_write(member.log),
+def _abandoned(data_dir: DataDir) -> DataUnusable:
+    """Every later start fails, because a write would stop the quorum to which it has yielded."""
+    return DataUnusable(
+        "--force-new-cluster has split this member from a cluster that still has a quorum. Remove "
+        "the flag, move the data directory away and join that cluster. To keep this data instead, "
+        f"stop that cluster and delete {record_path(data_dir)}"
     )
 
 
-def known_members(member: Member) -> list[MemberInfo]:
-    """Return the stored member list, and the members that unapplied entries add or update."""
-    return [*member.membership.members(), *members_in(_unapplied(member))]
-
-
-def voters_added_by(entries: Sequence[Entry]) -> set[int]:
-    """Return the IDs that `entries` add as voters or promote. `members_in` omits promotions."""
-    added: set[int] = set()
-    for entry in entries:
-        with suppress(ConfChangeCorrupt):
-            change = decode_conf_change(entry)
-            if change is not None and change.type == ConfChangeType.ADD_NODE:
-                added.add(change.node_id)
-    return added
-
-
-def _unapplied(member: Member) -> Sequence[Entry]:
-    return member.log.between(member.applied_index, member.log.last)
+def _is_newly_restored(opened: Opened) -> bool:
+    """Whether the Raft log is exactly as `snapshot restore` wrote it."""
+    voters = len(load_conf_state(opened.backend).voters)
+    return load_wal_start(opened.backend) == (voters, 1) and opened.member.log.last == voters

@@ -4,6 +4,7 @@ All initial members get the same flag value and token, so each derives the same 
 """
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
@@ -132,3 +133,11 @@ def bootstrap_members_of(config: ServerConfig, identity: Metadata) -> list[Membe
     possible = [identity_of(config, members, with_auth=each) for each in (False, True)]
     ids = Metadata(NodeID=identity.NodeID, ClusterID=identity.ClusterID)  # without the directory ID
     return members if ids in possible else []
+
+
+def initial_peer_urls(config: ServerConfig) -> set[str]:
+    """Return the other members' URLs in --initial-cluster, which outlast a forced removal."""
+    urls: set[str] = set()
+    with suppress(ConfigError):
+        urls.update(*parse_initial_cluster(config.initial_cluster).values())
+    return urls - {*config.initial_advertise_peer_urls, *config.listen_peer_urls}

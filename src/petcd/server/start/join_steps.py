@@ -25,11 +25,9 @@ for a real process, and the simulator's `cluster` suite has its own.
 """
 
 import asyncio
-import json
-import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 from petcd.base.reasons import NO_PEER_RESPONDS, TIMED_OUT, WAITS_FOR_VOLUME
 from petcd.client import errors, methods
@@ -50,9 +48,9 @@ from petcd.server.peers.links import LINKS_PATH
 from petcd.server.peers.rafthttp.errors import PeerError
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.process.certificates import grpc_tls
-from petcd.server.start.first_start import BOOTSTRAP_TIMEOUT_S, FirstStart, check_versions
-from petcd.storage.datadir import DataDir
-from petcd.storage.files import replace_file
+from petcd.server.start.opening import FirstStart
+from petcd.server.start.record import JoinRecord
+from petcd.server.start.versions import check_versions
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.http1.response import ExchangeFailed
 from petcd.wire.cluster import (
@@ -73,45 +71,12 @@ REPORT_S = 5.0
 # The time limit for listing the members, in addition to one election timeout. The limit is short,
 # because a --join URL may belong to a process that accepts connections but does not serve yet.
 LIST_TIMEOUT_S = 1.0
+VERSIONS_TIMEOUT_S = 2.0
 # etcd's error strings, which are part of the protocol.
 _URLS_IN_USE = "etcdserver: Peer URLs already exists"
 _UNHEALTHY = "etcdserver: unhealthy cluster"
 _NOT_READY = "etcdserver: can only promote a learner member which is in sync with leader"
 _DENIED = (errors.PERMISSION_DENIED, errors.USER_EMPTY, "etcdserver: user name not found")
-
-
-class JoinRecord(NamedTuple):
-    """What a joining member stores before its first MemberAdd request.
-
-    Attributes:
-        old_id: The member that had this member's peer URLs at that time, or 0.
-        wants_vote: False if this member replaces a learner that an operator added.
-    """
-
-    cluster_id: int
-    old_id: int
-    wants_vote: bool
-
-
-def read_record(data_dir: DataDir) -> JoinRecord | None:
-    """Return the join record in the data directory, or None if there is no readable record.
-
-    Ignoring a record is safe: the member then takes a new ID, or remains a learner.
-    """
-    with suppress(OSError, ValueError, TypeError), open(_record_path(data_dir), "rb") as file:
-        record = JoinRecord(**json.load(file))
-        if all(isinstance(value, int) for value in record):
-            return record
-    return None
-
-
-def write_record(data_dir: DataDir, record: JoinRecord) -> None:
-    """Store the join record durably. Raises OSError."""
-    replace_file(_record_path(data_dir), json.dumps(record._asdict()).encode() + b"\n")
-
-
-def _record_path(data_dir: DataDir) -> str:
-    return os.path.join(data_dir.member_path, "join")
 
 
 class Link(Protocol):
@@ -410,7 +375,7 @@ class JoinLink:
             return
         started = [member for member in members if member.is_started]
         peers = ClusterMembers(self._peers, cluster_id)
-        found = await peers.versions(started, 2 * BOOTSTRAP_TIMEOUT_S)
+        found = await peers.versions(started, VERSIONS_TIMEOUT_S)
         known = [versions for versions in found.values() if versions is not None]
         if not known:
             urls = ",".join(url for member in started for url in member.peer_urls)

@@ -11,6 +11,7 @@ index is built. Raft starts last, with the entries that the backend has not appl
 from collections.abc import Callable, Iterator, Sequence
 from typing import Protocol
 
+from petcd.base.data_faults import Fault
 from petcd.base.frozen import Frozen
 from petcd.base.reasons import REPLACE
 from petcd.core.auth import AuthStore
@@ -45,8 +46,11 @@ class DataUnusable(Exception):
     `is_permanent` is False if a later start can succeed although no operator has intervened.
     """
 
-    def __init__(self, message: str, *, is_permanent: bool = True) -> None:
+    def __init__(
+        self, message: str, *, is_permanent: bool = True, fault: Fault = Fault.OTHER
+    ) -> None:
         super().__init__(message)
+        self.fault = fault
         self.is_permanent = is_permanent
 
 
@@ -79,6 +83,20 @@ class WriteAheadLog(Protocol):
         """Store the log after a snapshot again. Return why that was impossible, or ""."""
 
     def close(self) -> None: ...
+
+
+class FirstStart(Frozen):
+    """The identity of a new member and the cluster that it starts in.
+
+    Attributes:
+        initial_members: All initial members of a new cluster. Empty when joining an existing
+            cluster.
+        existing_members: The members of the existing cluster that this member joins.
+    """
+
+    identity: Metadata
+    initial_members: tuple[MemberInfo, ...]
+    existing_members: tuple[MemberInfo, ...]
 
 
 class Opened(Frozen):

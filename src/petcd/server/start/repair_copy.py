@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from petcd.core.member.alarms import AlarmStore
 from petcd.core.member.meta import load_applied, load_conf_state, save_wal_start
-from petcd.core.member.timeline import Timeline, are_conflicting
+from petcd.core.member.timeline import Timeline
 from petcd.core.member.v2.markers import mark_noted
 from petcd.core.raft.types import Entry, HardState
 from petcd.server.peers.state_download import Copy, fingerprint
@@ -199,7 +199,7 @@ def _check_history(
         raise RepairFailed(f"{_OTHER_TIMELINE}: its entry {index} is another request")
     if timeline is not None:
         donors = timeline_in(backend, cluster_id=intact.identity.ClusterID, member_id=copy.donor_id)
-        if are_conflicting(timeline.claim(), donors.claim()):
+        if timeline.lineage().conflicts_with(donors.lineage()):
             raise RepairFailed(_OTHER_TIMELINE)
     elif entry is None and not has_majority:
         raise RepairFailed(

@@ -4,7 +4,6 @@ Every request carries this member's cluster ID and timeline, so a peer of anothe
 timeline neither becomes a donor nor counts in a comparison. `repair` explains the rules.
 """
 
-import asyncio
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
@@ -14,10 +13,9 @@ from petcd.server.peers.rafthttp.remote_requests import (
     MEMBERS_TIMEOUT_S,
     ClusterMembers,
     PeerHash,
-    parse_members,
 )
 from petcd.server.start.repair_copy import RepairFailed
-from petcd.transport.http1.response import ExchangeFailed
+from petcd.server.start.survey import all_lists
 
 # The timeout for getting a peer's key-value hash. It is long because hashing a history of millions
 # of revisions takes several seconds.
@@ -83,30 +81,12 @@ async def _responding(
     cluster: ClusterMembers, urls: Iterable[str], own_id: int
 ) -> tuple[list[_Peer], list[str]]:
     """Return the responding members, and what went wrong at the other URLs."""
+    lists, problems = await all_lists(cluster, urls, own_id, (), MEMBERS_TIMEOUT_S)
     peers: dict[int, _Peer] = {}
-    problems: dict[str, str] = {}
-    asked: set[str] = set()
-    listed = set(urls)
-
-    async def ask(url: str) -> None:
-        try:
-            response = await cluster.fetch(url, "/members", timeout_s=MEMBERS_TIMEOUT_S)
-        except (ExchangeFailed, OSError) as error:
-            problems[url] = str(error)
-            return
-        found = parse_members(response) if response.status == 200 else None
-        if found is None:
-            problems[url] = response.body[:200].decode("latin-1").strip()
-            return
-        voter_ids = frozenset(member.id for member in found.members if not member.is_learner)
-        lists_caller = any(member.id == own_id for member in found.members)
-        for member in found.members:
-            if member.id != own_id:
-                listed.update(member.peer_urls)
-                if url in member.peer_urls:
-                    peers[member.id] = _Peer(MemberInfo(member.id, (url,)), voter_ids, lists_caller)
-
-    while pending := listed - asked:
-        asked |= pending
-        await asyncio.gather(*map(ask, sorted(pending)))
+    for url, (_, members) in lists.items():
+        voter_ids = frozenset(member.id for member in members if not member.is_learner)
+        lists_caller = any(member.id == own_id for member in members)
+        for member in members:
+            if member.id != own_id and url in member.peer_urls:
+                peers[member.id] = _Peer(MemberInfo(member.id, (url,)), voter_ids, lists_caller)
     return list(peers.values()), [f"{url}: {problems[url]}" for url in sorted(problems)]

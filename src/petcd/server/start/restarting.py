@@ -10,26 +10,24 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
 
-from petcd.base.data_faults import Fault
+from petcd.base.data_faults import Fault, fault_of
 from petcd.base.frozen import Frozen
 from petcd.base.reasons import CORRUPT_DATABASE, IS_CORRUPT
 from petcd.core.cluster import format_id
-from petcd.core.member.writes import shows_writes
+from petcd.core.cluster.identity import Data
+from petcd.core.cluster.startup import Standing
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState, Phase
 from petcd.server.peers.peer_sockets import Listen
 from petcd.server.start.bootstrap import restart
 from petcd.server.start.bootstrap_expect import confirm_members, with_members
-from petcd.server.start.first_start import check_restored
-from petcd.server.start.force_flag import must_act, record_use
-from petcd.server.start.identity import MustRejoin, check_identity, known_members
+from petcd.server.start.identity import IdentityCheck, MustRejoin
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.intact_rows import with_losses
-from petcd.server.start.lost_wal import may_rejoin
+from petcd.server.start.local import from_member
 from petcd.server.start.opening import Opened
-from petcd.server.start.record import resume_recovery
-from petcd.server.start.removed_id import check_not_removed, forget_removal
+from petcd.server.start.record import resume_recovery, update_record
 from petcd.server.start.repair import MustBeReplaced, NamedByAlarm, Repair
 from petcd.server.start.repair_copy import RepairFailed
 from petcd.storage.datadir import DataDir
@@ -59,12 +57,13 @@ class Restart(Frozen):
 
         Also raises ConfigError, DataUnusable, MemberRemoved and the errors of `petcd.storage`.
         """
-        config, peers, state, log = self.config, self.peers, self.state, self.log
+        config, state, log = self.config, self.state, self.log
+        check = IdentityCheck(config, self.data_dir, self.peers, log)
         state.initial = confirm_members(self.data_dir)
         had_database = os.path.exists(self.data_dir.db_path)
         if config.force_new_cluster:
             try:
-                is_forced = await must_act(config, self.data_dir, peers, log)
+                is_forced = await check.must_force()
             except BackendCorrupt as corruption:
                 raise with_losses(corruption) from None
             config = replace(config, force_new_cluster=is_forced)
@@ -73,13 +72,13 @@ class Restart(Frozen):
         except (WalCorrupt, BackendCorrupt) as error:
             must_be_replaced = isinstance(error.__cause__, MustBeReplaced)
             is_id_lost = must_be_replaced or isinstance(error, WalCorrupt)
-            if is_id_lost and await may_rejoin(config, self.data_dir, peers):
-                raise MustRejoin(str(error)) from error
+            if is_id_lost and not config.force_new_cluster and await check.may_rejoin():
+                raise MustRejoin(str(error), fault_of(error)) from error
             raise
         if not had_database:  # The member has rebuilt the database from the WAL or a peer.
             state.repaired = Fault.MISSING
         # A joining member can have another member's recovery at the end of its log.
-        if any(each.id == opened.member.id for each in known_members(opened.member)):
+        if from_member(config, Data.LOADED, opened.member).standing is not Standing.UNKNOWN:
             resume_recovery(self.data_dir, opened.member)
         state.member = opened.member
         self.files.callback(setattr, state, "member", None)
@@ -90,15 +89,10 @@ class Restart(Frozen):
                 initial_cluster=config.initial_cluster,
             )
         if config.force_new_cluster:
-            record_use(self.data_dir)
-            forget_removal(self.data_dir)
+            ended = {"removed_id": 0, "removed_by": (), "replaced_by": ()}
+            update_record(self.data_dir, had_force_flag=True, **ended)
         else:
-            # The member had no write when it recorded its removal, but may truncate its log later.
-            if not shows_writes(opened.member.log, opened.member.store.revision):
-                await check_not_removed(opened.member.id, self.data_dir, peers)
-            await check_restored(opened, peers)
-            if why := await check_identity(config, opened.member, peers, state, log):
-                raise MustRejoin(why)
+            await check.check_stored_id(opened, state)
         return opened
 
     async def _load_or_repair(self, config: ServerConfig) -> Opened:

@@ -7,6 +7,9 @@ etcd version that petcd implements, and can read the databases of those versions
 
 from petcd.base.buckets import Lookup
 from petcd.core.cluster.versions import NEWEST, load_storage_version, major_minor, version_text
+from petcd.server.config.flag_texts import ConfigError
+from petcd.server.peers.rafthttp.remote_requests import Versions
+from petcd.version import FULL_STOP_ADVICE, is_too_old
 
 _LOWEST = (3, 0)
 CLUSTER_VERSION_MIN = version_text(_LOWEST)
@@ -50,3 +53,31 @@ def downgrade_advice(version: str) -> str:
     if found[1] - 1 > NEWEST[1]:
         steps += f", replace the etcd binaries, repeat down to {NEWEST_TEXT},"
     return f"{steps} and wait until every member reports storage version {NEWEST_TEXT}"
+
+
+def check_versions(found: dict[int, Versions | None]) -> None:
+    """Raise ConfigError if the peers report an incompatible version, or none reports a version."""
+    known = [versions for versions in found.values() if versions is not None]
+    if older := [versions.petcd for versions in known if is_too_old(versions.petcd)]:
+        raise ConfigError(f"cannot join a cluster that runs petcd {older[0]}; {FULL_STOP_ADVICE}")
+    decided = [versions.cluster for versions in known if versions.cluster != "not_decided"]
+    if not decided:
+        raise ConfigError(
+            "incompatible with current running cluster (no member reported a cluster version); "
+            "check that the other members are running and have a leader, then retry"
+        )
+    for version in decided:
+        if not is_joinable(version):
+            is_newer = (major_minor(version) or NEWEST) > NEWEST
+            advice = downgrade_advice(version) if is_newer else "upgrade the cluster to etcd 3.5"
+            raise ConfigError(
+                f"incompatible with current running cluster (the cluster version is {version}; "
+                f"this member supports {CLUSTER_VERSION_MIN} to {NEWEST_TEXT}); {advice}, "
+                "then retry"
+            )
+    minor, oldest = min((major_minor(v.server) or MEMBER_VERSION_MIN, v.server) for v in known)
+    if minor < MEMBER_VERSION_MIN:
+        raise ConfigError(
+            f"cannot join the cluster: it has etcd {oldest} members, which would crash when "
+            "a petcd member joins; upgrade them to 3.5 first"
+        )

@@ -157,7 +157,7 @@ class SurvivorDirectory:
         with DirectoryLock(str(self._staging)) as staging:
             write_member_dir(
                 staging,
-                new_cluster_buckets(survivor),
+                new_cluster_buckets(survivor, cluster_id),
                 Metadata(NodeID=local.id, ClusterID=cluster_id),
                 MemberRecords((local,), (), ""),
                 Position(member.applied_index + 1, member.term, ConfState(voters=[local.id])),

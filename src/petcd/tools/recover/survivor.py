@@ -138,7 +138,7 @@ def rebuild(config: ServerConfig, directory: DataDir) -> Survivor | None:
     return replace(survivor, is_rebuilt=True)
 
 
-def new_cluster_buckets(survivor: Survivor) -> Iterator[Bucket]:
+def new_cluster_buckets(survivor: Survivor, cluster_id: int) -> Iterator[Bucket]:
     """Return the rows of the new cluster's database, except for its member list.
 
     The revision is bumped and marked as compacted, with the rows that `snapshot restore
@@ -149,6 +149,7 @@ def new_cluster_buckets(survivor: Survivor) -> Iterator[Bucket]:
     revision = member.store.revision
     origin = Origin(member_stem(member.timeline_id), "", revision, revision)
     backend.put(CLUSTER, ORIGIN_KEY, origin.encode())
+    member.applier.timeline.recover_as(cluster_id)
     bumped = row_key(revision + REVISION_BUMP, 0)
     backend.put(KEY_BUCKET, bumped, b"")
     backend.put(META_BUCKET, SCHEDULED_COMPACT, bumped)

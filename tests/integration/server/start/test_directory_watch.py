@@ -164,7 +164,7 @@ def test_a_waiting_member_starts_from_a_volume_that_is_mounted_late(host, phase,
     host.run("mount", "--bind", host.volume, host.data)
     host.wait_in("ready")
     assert host.has("real")
-    assert not {"join", "bootstrap"} & set(os.listdir(host.volume / "member"))
+    assert "identity" not in os.listdir(host.volume / "member")
 
 
 @pytest.mark.parametrize(

@@ -107,7 +107,7 @@ def test_static_members_agree_on_one_password_and_a_member_without_one_is_never_
     found = [[logs_in(m.ready(), each) for each in (PASSWORD, "s3cret-2")] for m in (a, b)]
     assert found[0] == found[1] and sum(found[0]) == 1
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("petcd.server.start.first_start.BOOTSTRAP_TIMEOUT_S", TIMEOUT_S)
+        patch.setattr("petcd.server.start.survey.BOOTSTRAP_TIMEOUT_S", TIMEOUT_S)
         with pytest.raises(ConfigError, match="bootstrapped with an initial root password"):
             c.start(static(members)).run.result(TIMEOUT_S)
     wait_until(lambda: all("not_decided" not in m.http("/version")[1] for m in (a, b)))

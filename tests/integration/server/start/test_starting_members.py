@@ -12,12 +12,13 @@ from contextlib import closing, suppress
 
 import pytest
 
+from petcd.core.cluster.identity import Survey
 from petcd.core.cluster.startup import Report
 from petcd.embedded import in_process
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
 from petcd.server.observability.log import Logger
-from petcd.server.start import data_on_disk, force_flag, identity, repair, restarting
+from petcd.server.start import data_on_disk, identity, repair, restarting
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
 from petcd.storage.name_swap import exchange
@@ -38,6 +39,10 @@ def unverified():
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_alpn_protocols(["h2", "http/1.1"])
     return context
+
+
+async def no_reports(*arguments):
+    return Survey()
 
 
 class Machine:
@@ -378,16 +383,16 @@ def test_a_renamed_member_keeps_the_data_that_the_quorum_needs(machines):
 
 def test_a_rolled_back_member_keeps_waiting_when_the_leader_is_gone(machines, monkeypatch):
     a, b, c = members = machines("abc")
-    flags, ask, rounds = form(members), identity.IdentityCheck.ask, []
+    flags, ask, rounds = form(members), identity.survey, []
     cluster_id = int(a.state()["cluster_id"], 16)
     witness = Report(cluster_id=cluster_id, has_leader=True, acknowledged=999, last_term=999)
     c.stop(), b.stop(), a.stop()
 
-    async def ask_after_witness(check, urls):
-        rounds.append(urls)
-        return {a.peer: witness} if len(rounds) == 1 else await ask(check, urls)
+    async def ask_after_witness(*arguments):
+        rounds.append(arguments)
+        return Survey({a.peer: witness}) if len(rounds) == 1 else await ask(*arguments)
 
-    monkeypatch.setattr(identity.IdentityCheck, "ask", ask_after_witness)
+    monkeypatch.setattr(identity, "survey", ask_after_witness)
     c.start(*flags)
     wait_until(lambda: len(rounds) > 2)
     assert "outdated copy" in c.state()["reason"] and not c.has_old_data()
@@ -408,11 +413,8 @@ def test_a_rollback_that_shows_only_after_the_start_leads_to_a_rejoin(
     shutil.rmtree(c.stop().directory)
     (tmp_path / "earlier").rename(c.directory)
 
-    async def no_reports(check, urls):
-        return {}
-
     with monkeypatch.context() as patch:
-        patch.setattr(identity.IdentityCheck, "ask", no_reports)
+        patch.setattr(identity, "survey", no_reports)
         assert "a restart rejoins" in c.start(*flags).run.result(TIMEOUT_S).why
     c.start(*flags)
     wait_until(c.has_old_data, c.state)
@@ -505,7 +507,7 @@ def test_a_forgotten_flag_does_nothing_until_its_record_is_deleted(machines, cap
     for first in (a, b):
         first.start(*flags).waits("no leader")
         first.stop()
-    record = a.directory / "data/member/force"
+    record = a.directory / "data/member/identity"
     assert f"To recover again, delete {record}" in caplog.text
     record.unlink()
     assert len(a.start(*flags).ready().member_ids()) == 1
@@ -559,10 +561,7 @@ def test_a_member_that_missed_a_running_majority_stops_for_good(machines, monkey
     a, b, c = members = machines("abc")
     form(members)
 
-    async def sees_no_peer(*arguments):
-        return ""
-
-    monkeypatch.setattr(force_flag, "why_not_forced", sees_no_peer)
+    monkeypatch.setattr(identity, "survey", no_reports)
     c.stop(), a.put()
     for flags in (["--force-new-cluster"], ["--force-new-cluster"], []):
         ended = c.start(*flags).run
@@ -577,7 +576,7 @@ def test_a_restart_of_a_split_member_does_not_stop_the_majority(machines, is_wri
     a, b, c = members = machines("abc")
     flags = recovered(members)
     if is_written:  # as after 0.4.0, which keeps no record, and loses this write
-        a.put(), (a.directory / "data/member/force").unlink()
+        a.put(), (a.directory / "data/member/identity").unlink()
     a.stop(), b.start(), c.start().ready(), b.ready()
     for _ in range(2):
         ended = a.start(*(*flags, "--force-new-cluster") * is_written).run

@@ -6,21 +6,18 @@ import random
 import pytest
 
 from petcd.core.cluster import MemberInfo
+from petcd.core.cluster.identity import Data, Local, Survey, confirmers, decide
+from petcd.core.cluster.join_rules import Applicant
 from petcd.core.cluster.startup import (
     Action,
     Candidate,
+    RemoteCluster,
     Report,
     Silence,
     Standing,
-    Stored,
     bootstrap_obstacle,
     decide_bootstrap,
-    decide_identity,
-    force_obstacle,
-    has_former_quorum,
-    may_confirm,
     nonces_seen,
-    reported_removal,
 )
 
 A, B, C = (Candidate(name, (f"http://{name}:2380",), name * 4) for name in "abc")
@@ -104,18 +101,32 @@ def test_bootstrap_only_needs_evidence_against_a_cluster(other, is_allowed, is_a
     assert (not bootstrap_obstacle(2, responses)) == is_allowed_if_expected
 
 
-OWN = Stored(
+MEMBERS = [MemberInfo(n, (f"u{n}",)) for n in (1, 2, 3)]
+OWN = Local(
+    Data.LOADED,
+    Applicant("m1", ("u1",)),
+    joins=True,
     cluster_id=7,
     member_id=1,
+    members=MEMBERS,
     standing=Standing.MEMBER,
     last_index=50,
     term=4,
     voters=frozenset((1, 2, 3)),
+    process_id="own",
 )
-CLONE, ALONE = OWN._replace(standing=Standing.OTHER), OWN._replace(is_alone=True)
+CLONE, ALONE = OWN._replace(standing=Standing.OTHER), OWN._replace(members=MEMBERS[:1])
 EVICTED = LED._replace(standing=Standing.REMOVED_AUTOMATICALLY)
 WITNESS = LED._replace(acknowledged=51, last_term=4)
 FORCED = LED._replace(standing=Standing.REMOVED)
+
+
+def survey_of(reports, **fields):
+    return Survey({f"r{n}": report for n, report in enumerate(reports)}, **fields)
+
+
+def action_of(local, reports, **fields):
+    return decide(local, survey_of(reports, **fields)).action
 
 
 @pytest.mark.parametrize(
@@ -123,15 +134,15 @@ FORCED = LED._replace(standing=Standing.REMOVED)
     [
         (OWN, [], Action.RUN),
         (OWN, [WITNESS._replace(acknowledged=50, lists_urls=True)], Action.RUN),
-        (OWN, [WITNESS], Action.WAIT),
+        (OWN, [WITNESS], Action.CONFIRM),
         (OWN, [WITNESS._replace(last_term=3)], Action.RUN),
         (OWN, [WITNESS, LED._replace(member_id=1)], Action.REFUSE),
-        (OWN, [EVICTED], Action.WAIT),
+        (OWN, [EVICTED], Action.CONFIRM),
         (OWN, [EVICTED._replace(cluster_id=8)], Action.RUN),
         (OWN, [FORCED], Action.REMOVED),
-        (CLONE, [], Action.WAIT),
-        (CLONE, [LED._replace(cluster_id=8)], Action.WAIT),
-        (CLONE, [LED._replace(member_id=1)], Action.WAIT),
+        (CLONE, [], Action.CONFIRM),
+        (CLONE, [LED._replace(cluster_id=8)], Action.CONFIRM),
+        (CLONE, [LED._replace(member_id=1)], Action.CONFIRM),
         (CLONE, [LED._replace(standing=Standing.MEMBER)], Action.RUN),
         (ALONE, [WITNESS._replace(lists_urls=True)], Action.REFUSE),
         (ALONE, [LED._replace(lists_urls=True, cluster_id=8)], Action.REFUSE),
@@ -139,16 +150,16 @@ FORCED = LED._replace(standing=Standing.REMOVED)
     ],
 )
 def test_a_member_with_data_checks_its_identity(stored, reports, action):
-    assert decide_identity(stored, reports, joins=True).action is action
+    assert action_of(stored, reports) is action
     is_running = any(report.member_id == stored.member_id for report in reports)
-    without_join = decide_identity(stored, reports, joins=False).action
+    without_join = action_of(stored._replace(joins=False), reports)
     assert without_join is (Action.REFUSE if is_running else Action.RUN)
 
 
 def test_data_that_does_not_name_its_member_yet_runs_only_once_the_cluster_confirms_the_id():
-    stored = Stored(7, 1, Standing.UNKNOWN, 0, 0, frozenset())
+    stored = Local(Data.LOADED, OWN.applicant, joins=True, cluster_id=7, member_id=1)
     cases = ([], [LED], [LED._replace(standing=Standing.MEMBER)], [Report(is_ready=True)])
-    actions = [decide_identity(stored, reports, joins=True).action for reports in cases]
+    actions = [action_of(stored, reports) for reports in cases]
     assert actions == [Action.WAIT, Action.WAIT, Action.RUN, Action.RUN]
 
 
@@ -157,40 +168,42 @@ def test_data_that_does_not_name_its_member_yet_runs_only_once_the_cluster_confi
     [
         (CLONE, LED, Standing.OTHER, Action.REJOIN),
         (CLONE, LED, Standing.MEMBER, Action.RUN),
-        (CLONE, LED, Standing.UNKNOWN, Action.WAIT),
+        (CLONE, LED, Standing.UNKNOWN, Action.CONFIRM),
         (CLONE, FORCED, Standing.UNKNOWN, Action.REJOIN),
         (OWN, WITNESS, Standing.MEMBER, Action.REJOIN),
-        (OWN, WITNESS, Standing.UNKNOWN, Action.WAIT),
+        (OWN, WITNESS, Standing.UNKNOWN, Action.CONFIRM),
         (OWN, EVICTED, Standing.UNKNOWN, Action.REJOIN),
         (OWN, EVICTED, Standing.MEMBER, Action.RUN),
     ],
 )
 def test_only_a_confirmed_member_list_lets_a_member_rejoin(stored, report, confirmed, action):
-    assert decide_identity(stored, [report], joins=True).action is Action.WAIT
-    assert decide_identity(stored, [report], joins=True, confirmed=confirmed).action is action
+    assert action_of(stored, [report]) is Action.CONFIRM
+    assert action_of(stored, [report], confirmed=confirmed) is action
 
 
 def test_a_member_of_another_cluster_or_history_confirms_nothing():
     others = [SURVIVOR, LED._replace(cluster_id=8), LED._replace(standing=Standing.OTHER_HISTORY)]
-    assert not any(may_confirm(OWN, report) for report in others)
-    assert all(may_confirm(OWN, each) for each in (LED, EVICTED, Report(is_ready=True)))
+    assert not confirmers(OWN, survey_of(others))
+    assert len(confirmers(OWN, survey_of([LED, EVICTED, Report(is_ready=True)]))) == 3
 
 
 def test_one_report_of_the_same_cluster_proves_a_removal():
+    own = OWN._replace(data=Data.RUNNING, is_serving=True)
     serving = LED._replace(member_id=3, standing=Standing.MEMBER)
-    for report in (FORCED, EVICTED):
-        assert reported_removal(OWN, [serving, report], is_ready=True) is report.standing
-        assert reported_removal(OWN, [report._replace(cluster_id=8)]) is None
+    for report, action in ((FORCED, Action.REMOVED), (EVICTED, Action.RESTART)):
+        assert action_of(own, [serving, report]) is action
+        assert action_of(own, [report._replace(cluster_id=8)]) is Action.RUN
 
 
-def test_a_provisional_recovery_stops_no_member_that_serves_clients_or_has_later_writes():
-    forced = FORCED._replace(is_provisional=True, last_write=(3, 40))
-    for written, expected in (((3, 40), True), ((2, 50), True), ((3, 41), False), ((4, 9), False)):
-        assert bool(reported_removal(OWN._replace(last_write=written), [forced])) == expected
+@pytest.mark.parametrize("data", [Data.LOADED, Data.RUNNING])
+def test_a_provisional_recovery_stops_no_member_that_serves_clients_or_has_later_writes(data):
+    own, forced = OWN._replace(data=data), FORCED._replace(is_provisional=True, last_write=(3, 40))
+    for written, stops in (((3, 40), True), ((2, 50), True), ((3, 41), False), ((4, 9), False)):
+        assert (action_of(own._replace(last_write=written), [forced]) is Action.REMOVED) == stops
     serving = LED._replace(member_id=3, standing=Standing.MEMBER)
-    assert reported_removal(OWN, [forced, serving._replace(is_ready=False)]) is Standing.REMOVED
-    assert reported_removal(OWN, [forced, serving]) is None
-    assert reported_removal(OWN, [forced], is_ready=True) is None
+    assert action_of(own, [forced, serving._replace(is_ready=False)]) is Action.REMOVED
+    assert action_of(own, [forced, serving]) is Action.RUN
+    assert action_of(own._replace(is_serving=True), [forced]) is Action.RUN
 
 
 @pytest.mark.parametrize(
@@ -209,20 +222,25 @@ def test_a_provisional_recovery_stops_no_member_that_serves_clients_or_has_later
 )
 def test_force_new_cluster_is_rejected_if_the_survivors_are_a_quorum(voters, running, is_rejected):
     members = [MemberInfo(n, (f"u{n}",), is_learner=n == 9) for n in (*voters, 9)]
-    assert bool(force_obstacle(1, {f"u{n}": members for n in running})) == is_rejected
+    lists = {f"u{n}": RemoteCluster(7, tuple(members)) for n in running}
+    action = action_of(OWN._replace(data=Data.FLAGGED), [], lists=lists)
+    assert action is (Action.REJECT_FLAG if is_rejected else Action.FORCE)
 
 
 def test_only_voters_that_list_a_forced_member_are_its_former_quorum():
+    def are_a_quorum(reports):
+        return action_of(ALONE._replace(data=Data.PROVISIONAL), reports) is Action.HOLD
+
     working = LED._replace(lists_urls=True, voters=frozenset({1, 2, 3}))
     own, two, three = (working._replace(member_id=n) for n in (1, 2, 3))
-    assert has_former_quorum(OWN, [two, three])
+    assert are_a_quorum([two, three])
     changes = ({"lists_urls": False}, {"cluster_id": 8}, {"member_id": 9})
     replaced = [working._replace(member_id=n, voters=frozenset({1, 2, 4})) for n in (2, 4)]
-    assert has_former_quorum(OWN, replaced)
+    assert are_a_quorum(replaced)
     five = [working._replace(member_id=n, voters=frozenset(range(1, 6))) for n in (2, 3, 4)]
-    assert has_former_quorum(OWN, five) and not has_former_quorum(OWN, five[:2])
+    assert are_a_quorum(five) and not are_a_quorum(five[:2])
     for third in (own, two, *(three._replace(**change) for change in changes)):
-        assert not has_former_quorum(OWN, [two, third])
+        assert not are_a_quorum([two, third])
 
 
 def test_an_initial_member_waits_while_the_join_urls_lead_to_two_clusters():

@@ -3,6 +3,7 @@
 import pytest
 
 from petcd.core.cluster import MemberInfo, promotion
+from petcd.core.cluster.lineage import Basis, Lineage
 from petcd.core.cluster.membership import MemberExists, NotALearner, PeerUrlExists
 from petcd.core.cluster.quorum_check import checked_with
 from petcd.core.member import apply
@@ -89,11 +90,11 @@ def test_a_forced_removal_ends_the_timeline_and_a_publication_starts_one(
 def test_a_member_that_was_forced_out_is_heard_but_one_of_another_history_is_not(rig):
     timeline = rig.member.applier.timeline
     publish(rig, "1+5")
-    old_claim = timeline.claim()
+    old_claim, other = timeline.lineage(), Lineage(Basis.SHARED, 1234)
     add_learner(rig)
     change(rig, ConfChangeType.REMOVE_NODE, request_id=LEARNER.id | 1)
     publish(rig, "1+5")
-    assert not timeline.rejects(LEARNER.id, old_claim) and timeline.rejects(LEARNER.id, "=1234")
+    assert not timeline.rejects(LEARNER.id, old_claim) and timeline.rejects(LEARNER.id, other)
 
 
 @pytest.mark.parametrize("is_upgraded", [False, True])
@@ -105,7 +106,7 @@ def test_a_timeline_in_which_etcd_has_run_is_never_claimed_again(rig, is_upgrade
         publish(rig, "1+5", LEARNER.id)
     else:
         change(rig, ConfChangeType.REMOVE_NODE)
-    assert rig.member.applier.timeline.claim() == ""
+    assert rig.member.applier.timeline.lineage().basis is Basis.UNKNOWN
 
 
 @pytest.mark.parametrize("is_bare", [False, True])

@@ -6,6 +6,7 @@ from random import Random
 import pytest
 
 from petcd.core.cluster import MemberInfo, Membership
+from petcd.core.cluster.lineage import Basis, Lineage
 from petcd.core.cluster.membership import CLUSTER
 from petcd.core.member import directory_ids
 from petcd.core.member.timeline import PENDING, SHARED_KEY, TIMELINE_KEY, Timeline
@@ -45,7 +46,7 @@ def replay(local_id, log, *, row=None, as_etcd=0, salt=0, is_older=False, has_id
             membership.remove(member_id)
             request_id = member_id | 1 if action == "force" else 0
             timeline.follow(ConfChange(ConfChangeType.REMOVE_NODE, member_id, b"", request_id))
-        timeline.claim()
+        timeline.lineage()
     return timeline
 
 
@@ -70,8 +71,8 @@ def test_members_of_one_history_accept_each_other_however_far_they_lag(row):
         ahead = replay(members[0], log, row=row)
         for lagging, end in product(members[1:], range(3, len(log) + 1)):
             behind = replay(lagging, log[:end], row=row)
-            assert not ahead.rejects(lagging, behind.peer_claim()), (seed, end)
-            assert not behind.rejects(members[0], ahead.peer_claim()), (seed, end)
+            assert not ahead.rejects(lagging, behind.lineage()), (seed, end)
+            assert not behind.rejects(members[0], ahead.lineage()), (seed, end)
 
 
 @pytest.mark.parametrize("row", [None, RESTORED])
@@ -82,25 +83,27 @@ def test_data_that_etcd_wrote_is_accepted_although_its_timeline_is_outdated(row,
     converted = replay(2, log, row=row, as_etcd=5)
     for end in (5, 6, 7):
         other = replay(1, log[:end], row=row)
-        assert not other.rejects(2, converted.claim()) and not converted.rejects(1, other.claim())
+        assert not other.rejects(2, converted.lineage()) and not converted.rejects(
+            1, other.lineage()
+        )
 
 
 @pytest.mark.parametrize("kind", [NEW, RELEASED, ETCD])
 def test_a_recreated_cluster_rejects_the_data_of_every_release(kind):
     old = replay(3, [*FOUNDED, ("publish", 3, kind)])
     new = replay(1, [*FOUNDED, ("publish", 1, NEW)], salt=1)
-    assert new.rejects(3, old.claim()) and old.rejects(1, new.claim())
+    assert new.rejects(3, old.lineage()) and old.rejects(1, new.lineage())
 
 
 @pytest.mark.parametrize("kind", [NEW, RELEASED])
 def test_a_restored_member_rejects_its_old_cluster_before_it_has_a_quorum(kind):
     old = replay(3, [*FOUNDED, ("publish", 3, kind)])
     new = replay(1, FOUNDED, row=old.id.to_bytes(8))
-    assert new.rejects(3, old.claim()) and old.rejects(1, new.claim())
+    assert new.rejects(3, old.lineage()) and old.rejects(1, new.lineage())
 
 
 def rejections(one, one_id, other, other_id):
-    return {one.rejects(other_id, other.peer_claim()), other.rejects(one_id, one.peer_claim())}
+    return {one.rejects(other_id, other.lineage()), other.rejects(one_id, one.lineage())}
 
 
 def started(kind):
@@ -136,5 +139,27 @@ def test_a_pending_member_of_the_same_history_is_accepted(row, first):
 def test_the_claim_is_bounded_and_retains_the_initial_members():
     later = [(step, m, CURRENT) for m in range(4, 40) for step in ("add", "publish", "remove")]
     old = replay(3, started(CURRENT) + later)
-    assert old.peer_claim().count(":") == directory_ids.RECORDS_MAX
+    assert len(old.lineage().directories) == directory_ids.RECORDS_MAX
     assert rejections(old, 3, replay(1, FOUNDED, salt=1, has_id=True), 1) == {True}
+
+
+def test_a_lineage_has_the_text_of_0_7_0_and_a_malformed_text_claims_nothing():
+    texts = "!00000000000000ab", "?0000000000000001:00000000000000ff"
+    lineage = Lineage.parse(*texts)
+    assert lineage == Lineage(Basis.RESTORED, 0xAB, frozenset({(1, 255)}), is_pending=True)
+    assert (lineage.timeline_text, lineage.directories_text) == texts
+    assert Lineage.parse("=xyz", "1:2") == Lineage.parse("") == Lineage()
+
+
+def test_a_recovery_replaces_its_ancestors_from_its_first_write_on():
+    timeline = replay(3, started(CURRENT))
+    timeline.recover_as(7)
+    assert timeline.awaits_write() and not timeline.replaced()
+    timeline.note_write()
+    assert not timeline.awaits_write() and timeline.replaced() == {first := timeline.id}
+    timeline.start(99, CURRENT)
+    timeline.recover_as(7)
+    timeline.note_write()
+    assert timeline.replaced() == {first, timeline.id}
+    timeline.recover_as(8)  # as in a cluster that was restored from a recovered cluster's snapshot
+    assert not timeline.awaits_write() and not timeline.replaced()

@@ -50,7 +50,7 @@ def test_only_the_leader_of_this_cluster_can_report_a_lease_as_missing(
             on_removed=pytest.fail,
             on_call=lambda caller: None,
             on_id_removed=lambda url: None,
-            is_provisional=lambda peer_id: False,
+            on_other_cluster=lambda url: None,
             die=pytest.fail,
             audit=None,
         )

@@ -21,7 +21,7 @@ def test_a_timeline_in_which_an_older_member_ran_is_not_compared(
     cluster = in_memory_cluster("a", "b", "c", strict_reconfig_check=False)
     cluster.run(8.0)
     member = cluster["a"].member
-    assert member.applier.timeline.claim().startswith("=")
+    assert member.applier.timeline.lineage().timeline_text.startswith("=")
     with monkeypatch.context() as patch:
         patch.setattr(kinds, "LEVEL", 2)
         restart(cluster, "c")
@@ -30,7 +30,7 @@ def test_a_timeline_in_which_an_older_member_ran_is_not_compared(
         cluster.run_until(lambda: member.membership.is_upgraded, 20.0)
     else:
         restart(cluster, "c")
-    assert member.membership.is_upgraded and not member.applier.timeline.claim()
+    assert member.membership.is_upgraded and not member.applier.timeline.lineage().timeline_text
 
 
 @pytest.mark.parametrize(("before", "after"), [(1, 3), (3, 1)])

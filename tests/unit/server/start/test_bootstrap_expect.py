@@ -8,7 +8,6 @@ import pytest
 
 from petcd.core.cluster.startup import Action, Candidate, Report, decide_bootstrap
 from petcd.server.observability.member_state import MemberState, Phase
-from petcd.server.start import bootstrap_expect
 from petcd.server.start.bootstrap_expect import (
     agree_on_members,
     confirm_members,
@@ -39,11 +38,11 @@ def data(tmp_path):
 
 
 def test_the_agreed_members_are_stored_and_the_nonce_is_used_once(config, data, monkeypatch):
-    peers, state = Peers(monkeypatch, bootstrap_expect), MemberState()
+    peers, state = Peers(monkeypatch), MemberState()
     state.is_empty = True
 
     async def scenario():
-        agreement = asyncio.create_task(agree_on_members(config, data, state, Mock()))
+        agreement = asyncio.create_task(agree_on_members(config, data, None, state, Mock()))
         for _ in range(2):
             await asyncio.sleep(1)
             assert state.is_empty and not agreement.done()
@@ -59,10 +58,10 @@ def test_the_agreed_members_are_stored_and_the_nonce_is_used_once(config, data, 
 def test_a_member_joins_a_ready_cluster_and_keeps_its_nonce_across_restarts(
     config, data, monkeypatch
 ):
-    Peers(monkeypatch, bootstrap_expect).reports[JOIN_URL] = report()
+    Peers(monkeypatch).reports[JOIN_URL] = report()
     first, second = MemberState(), MemberState()
     for state in (first, second):
-        assert asyncio.run(agree_on_members(config, data, state, Mock())) == ()
+        assert asyncio.run(agree_on_members(config, data, None, state, Mock())) == ()
         assert state.why_not_ready() == Phase.BOOTSTRAPPING
     assert first.candidate == second.candidate
 

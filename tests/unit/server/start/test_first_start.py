@@ -6,25 +6,24 @@ import re
 import pytest
 
 from petcd.core.cluster import MemberInfo, format_id, is_promotion
+from petcd.core.cluster.startup import RemoteCluster
 from petcd.core.raft.changes import decode_conf_change, encode_conf_change
 from petcd.core.raft.types import ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config, load_config
 from petcd.server.observability.log import Logger
-from petcd.server.peers.rafthttp.remote_requests import RemoteCluster, Versions
+from petcd.server.peers.rafthttp.remote_requests import Versions
 from petcd.server.start.discovery.methods import discovered
-from petcd.server.start.first_start import (
-    check_versions,
-    first_start,
-    match_members,
-)
+from petcd.server.start.first_start import first_start, match_members
 from petcd.server.start.force_new_cluster import force_single_member
+from petcd.server.start.identity import IdentityCheck
 from petcd.server.start.initial_cluster import (
     bootstrap_members,
     bootstrap_members_of,
     identity_of,
     parse_initial_cluster,
 )
+from petcd.server.start.versions import check_versions
 from petcd.transport.name_lookups import NameLookups
 from tests.support.raft.peer_endpoints import Lines
 from tests.support.raft.peer_fakes import FakeClient, response
@@ -77,7 +76,7 @@ def test_members_that_would_end_are_not_joined():
         check_versions({1: Versions("3.5.1", "3.4.0"), 2: Versions("3.4.13", "3.4.0")})
 
 
-def test_a_founder_asks_on_when_another_cluster_answers_first(tmp_path):
+def test_a_founder_asks_on_when_another_cluster_answers_first(data_dir, tmp_path):
     """It lost its disk, and a member of its cluster knows; at another's URL an old cluster runs."""
     named = "default=http://localhost:2380,b=http://h:1,c=http://h:2"
     config = default_config(str(tmp_path), initial_cluster=named)
@@ -94,8 +93,9 @@ def test_a_founder_asks_on_when_another_cluster_answers_first(tmp_path):
         return response(200, b"[%s]" % member.to_json(), named)
 
     client.answer = answer
+    check = IdentityCheck(config, data_dir, client, Logger(level="fatal", style="json", outputs=()))
     with pytest.raises(ConfigError, match="has already been bootstrapped"):
-        run(first_start(config, client, Logger(level="fatal", style="json", outputs=())))
+        run(first_start(config, check))
 
 
 def test_only_a_founder_founds_again_what_it_began(tmp_path):

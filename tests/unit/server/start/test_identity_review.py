@@ -12,14 +12,16 @@ from petcd.core.member.writes import Fork
 from petcd.core.raft.errors import AcknowledgedEntriesLost
 from petcd.server.observability.member_state import MemberState
 from petcd.server.peers.rafthttp.identity import Caller
-from petcd.server.start import identity, identity_review, recovery
+from petcd.server.start import identity
 from petcd.server.start.identity import MemberRemoved, MustRejoin
 from petcd.server.start.identity_review import IdentityReview
 from petcd.server.start.opening import DataUnusable
+from petcd.server.start.record import Recovery, read_record
 from tests.support.harness.skipping_loop import run_skipping
 from tests.support.members.startup_fakes import (
     JOIN_URL,
-    Peers,
+    LINEAGE,
+    OTHER,
     StoredMember,
     config_of,
     report,
@@ -28,17 +30,10 @@ from tests.support.members.startup_fakes import (
 
 
 @pytest.fixture
-def peers(monkeypatch):
-    return Peers(monkeypatch, identity)
-
-
-@pytest.fixture
-def forced(peers, monkeypatch):
+def forced(peers, data_dir, monkeypatch):
     """Return a function that starts a member whose recovery has removed the members 2 and 3."""
     monkeypatch.setattr(StoredMember, "fork", Fork(11, (2, 9), (2, 3)))
-    monkeypatch.setattr(recovery, "join_client", peers.join_client)
-    monkeypatch.setattr(identity_review, "abandon", lambda *_: DataUnusable("split"))
-    return functools.partial(Running, 1, joins=False, client=peers)
+    return functools.partial(Running, 1, joins=False, client=peers, directory=data_dir)
 
 
 def led(sender, **fields):
@@ -50,12 +45,12 @@ def in_virtual_time(test):
 
 
 class Running:
-    def __init__(self, size=3, *, is_accepted=True, client=None, **settings):
+    def __init__(self, size=3, *, is_accepted=True, client=None, directory=None, **settings):
         self.member, self.state, self.log = StoredMember(size), MemberState(), Mock()
         self.config, self.errors = config_of(**settings), []
         self.review = IdentityReview(
             config=self.config,
-            opened=SimpleNamespace(member=self.member, directory=object()),
+            opened=SimpleNamespace(member=self.member, directory=directory),
             peers=client,
             state=self.state,
             die=self.errors.append,
@@ -194,22 +189,26 @@ async def test_of_two_processes_with_one_id_the_one_at_the_listed_url_keeps_runn
 async def test_only_a_member_of_the_same_history_reports_its_commit_index(peers):
     running = Running()
     node = running.member.node = Mock()
-    for caller in (Caller(2, [], "", 20), Caller(3, [], "other", 30), Caller(4, [], "", 40)):
+    for caller in (
+        Caller(2, [], LINEAGE, 20),
+        Caller(3, [], OTHER, 30),
+        Caller(4, [], LINEAGE, 40),
+    ):
         running.review.called(caller)
     node.report_commit.assert_called_once_with(20)
 
 
-def disk_is_full(*arguments):
+def disk_is_full(*arguments, **changes):
     raise OSError("No space left on device")
 
 
 @pytest.mark.parametrize("ending", [DataUnusable, OSError, None])
 @in_virtual_time
 async def test_only_a_new_read_of_the_old_cluster_ends_a_recovery_without_writes(
-    peers, forced, monkeypatch, ending
+    peers, forced, data_dir, monkeypatch, ending
 ):
     if ending is OSError:
-        monkeypatch.setattr(identity_review, "abandon", disk_is_full)
+        monkeypatch.setattr(identity, "update_record", disk_is_full)
     elif ending is None:
         monkeypatch.setattr(StoredMember, "fork", None)
     running = forced()
@@ -221,12 +220,13 @@ async def test_only_a_new_read_of_the_old_cluster_ends_a_recovery_without_writes
     peers.serve(f"{url(3)}/readyz", b"ok")
     assert await running.endings() == [ending] * bool(ending)
     assert running.member.holds_proposals == bool(ending)
+    assert (read_record(data_dir).recovery is Recovery.ABANDONED) == (ending is DataUnusable)
 
 
 @in_virtual_time
 async def test_a_learner_counts_only_if_a_quorum_confirms_its_read(peers, forced):
     running, peers.reports[url(4)] = forced(), led(4)
-    running.review.called(Caller(4, [url(4)], "claim", 9))
+    running.review.called(Caller(4, [url(4)], LINEAGE, 9))
     assert await running.endings(0.1) == [] and not running.member.holds_proposals
     running.log.warn.assert_not_called()
     peers.serve(f"{url(4)}/readyz", b"ok")
@@ -240,7 +240,7 @@ async def test_a_quorum_counts_only_from_its_first_write_on(peers, forced):
         for peer in (2, 3):
             peers.reports[url(peer)] = led(peer, has_writes=has_writes)
             peers.serve(f"{url(peer)}/readyz", b"ok")
-            running.review.called(Caller(peer, [url(peer)], "claim", 5 + has_writes))
+            running.review.called(Caller(peer, [url(peer)], LINEAGE, 5 + has_writes))
         assert await running.endings() == [DataUnusable] * has_writes
         assert running.member.holds_proposals == has_writes
 
@@ -249,7 +249,7 @@ async def test_a_quorum_counts_only_from_its_first_write_on(peers, forced):
 async def test_a_leader_without_writes_leaves_no_evidence_when_it_exits(peers, forced):
     running, peers.reports[url(2)] = forced(), led(2, has_writes=False)
     for index in range(1, 60):
-        running.review.called(Caller(2, [url(2)], "claim", index, leader_term=2))
+        running.review.called(Caller(2, [url(2)], LINEAGE, index, leader_term=2))
         await asyncio.sleep(0.1)
     peers.reports.clear()
     assert await running.endings() == [] and not running.member.holds_proposals
@@ -258,7 +258,7 @@ async def test_a_leader_without_writes_leaves_no_evidence_when_it_exits(peers, f
 @in_virtual_time
 async def test_a_read_at_a_join_url_counts_only_if_a_quorum_responds(peers, forced):
     running, peers.reports[JOIN_URL] = forced(joins=True), led(2)
-    peers.serve(f"{JOIN_URL}/readyz", b"ok")  # Possibly the forced member's own response.
+    peers.serve(f"{JOIN_URL}/health", b"ok")  # Possibly the forced member's own response.
     assert await running.endings() == []
     peers.reports[url(3)] = led(3)._replace(has_leader=False)
     running.review.called(Caller(3, [url(3)]))
@@ -271,7 +271,7 @@ async def test_a_read_at_a_join_url_counts_only_if_a_quorum_responds(peers, forc
         ((), {}, False, False, False),
         ((2,), {"last_write": (3, 20)}, False, False, False),  # a survivor with later writes
         ((2, 3), {}, False, True, False),  # a quorum that has yet to elect a leader
-        ((2,), {"has_leader": True}, False, True, False),  # petcd 0.4.0 sends no commit index
+        ((2,), {"has_leader": True}, False, True, False),
         ((), {}, True, True, True),  # a quorum that the forced member cannot reach
         ((2,), {"last_write": (3, 20)}, True, True, True),
         ((2,), {"last_write": (2, 9)}, True, False, False),  # an election, but no write
@@ -282,14 +282,14 @@ async def test_a_forced_member_holds_back_writes_while_removed_peers_may_have_a_
     peers, forced, reporting, fields, commits, holds, holds_after_they_stop
 ):
     running, states = forced(), []
-    running.review.called(Caller(3, [url(3)], "other"))  # a wiped member's new, empty cluster
+    running.review.called(Caller(3, [url(3)], OTHER))  # a wiped member's new, empty cluster
     assert not running.member.holds_proposals
     for peer in reporting:
         listing = report(peer, is_ready=False, lists_urls=True, voters={1, 2, 3})
         peers.reports[url(peer)] = listing._replace(**fields)
     for step in range(100):
-        running.review.called(Caller(2, [url(2)], "", 9 + (commits and step > 2)))
-        running.review.called(Caller(3, [url(3)], "", 9))
+        running.review.called(Caller(2, [url(2)], LINEAGE, 9 + (commits and step > 2)))
+        running.review.called(Caller(3, [url(3)], LINEAGE, 9))
         states.append(running.member.holds_proposals)
         await asyncio.sleep(0.1)
     assert states[0] and set(states[4:]) == {holds}
@@ -319,20 +319,18 @@ async def test_heartbeats_end_a_recovery_only_if_they_need_a_quorum(forced, term
     assert running.member.holds_proposals == bool(endings)
 
 
-@pytest.mark.parametrize(("last_write", "endings"), [((2, 9), []), ((), [DataUnusable])])
 @in_virtual_time
 async def test_heartbeats_prove_nothing_if_the_leader_could_prove_its_quorum_by_a_read(
-    peers, forced, last_write, endings
+    peers, forced
 ):
-    running, peers.reports[url(2)] = forced(), led(2, last_write=last_write)
+    running, peers.reports[url(2)] = forced(), led(2, last_write=(2, 9))
     peers.serve(f"{url(2)}/readyz", b"", 503)
     for _ in range(100):  # This leader's election timeout is five seconds.
         running.review.called(Caller(2, [url(2)], leader_term=5))
         await asyncio.sleep(0.1)
         assert running.member.holds_proposals
     peers.reports.clear()
-    assert await running.endings() == endings
-    assert running.member.holds_proposals == bool(endings)
+    assert await running.endings() == [] and not running.member.holds_proposals
 
 
 @pytest.mark.parametrize(
@@ -348,3 +346,28 @@ async def test_only_a_rollback_makes_a_failed_member_rejoin(peers, error, joins,
     running = Running(joins=joins)
     running.review.die(error("failed"))
     assert await running.endings() == [ending]
+
+
+@pytest.mark.parametrize("replaces", [(), (OTHER.timeline,), (LINEAGE.timeline,)])
+@in_virtual_time
+async def test_a_member_stops_once_the_recovery_of_its_own_cluster_is_in_use(
+    peers, data_dir, replaces
+):
+    running, stops = Running(directory=data_dir), LINEAGE.timeline in replaces
+    running.member.membership.remove(3)  # The survivor has a removed ID, and another cluster ID.
+    peers.reports[url(3)] = report(3, cluster_id=8, has_leader=True)
+    running.review.met_other_cluster(url(3))
+    assert await running.endings(0.1) == [] and peers.asked == [url(3)]
+    peers.reports[url(3)] = report(3, cluster_id=8, replaces=frozenset(replaces))
+    assert await running.endings(1) == [DataUnusable] * stops
+    assert running.member.holds_proposals == stops
+    assert read_record(data_dir).replaced_by == (url(3),) * stops
+
+
+@pytest.mark.parametrize("replaces", [(), (OTHER.timeline,)])
+@in_virtual_time
+async def test_a_recovered_member_that_is_in_use_does_not_yield_to_its_old_cluster(peers, replaces):
+    running = Running(1)
+    running.member.applier.timeline.replaced = lambda: frozenset(replaces)
+    peers.reports[JOIN_URL] = led(2, cluster_id=8, timeline_id=OTHER.timeline)
+    assert await running.endings() == [DataUnusable] * (not replaces)

@@ -1,8 +1,6 @@
 """The decisions of a member that runs with `--join`, against a scripted cluster."""
 
 import asyncio
-import json
-from contextlib import closing
 
 import pytest
 
@@ -12,8 +10,8 @@ from petcd.core.cluster.join_rules import marked_for_promotion
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config, load_config
 from petcd.server.observability.log import Logger
-from petcd.server.start.join_steps import Joining, JoinRecord, open_channel, read_record
-from petcd.storage.datadir import DataDir
+from petcd.server.start.join_steps import Joining, open_channel
+from petcd.server.start.record import JoinRecord
 from petcd.wire.cluster import Member, MemberAddResponse, MemberListResponse
 from petcd.wire.header import ResponseHeader
 from petcd.wire.join_request import JoinRequest
@@ -225,16 +223,6 @@ def test_a_learner_requests_its_promotion_only_when_it_keeps_up():
 
     assert asyncio.run(cluster.joining.promote(Learner()))
     assert cluster.requests == [methods.MEMBER_PROMOTE] and not rounds
-
-
-@pytest.mark.parametrize(
-    "data", [b"", b"\xff", b"[]", b"{}", json.dumps(dict.fromkeys("ab")).encode()]
-)
-def test_an_unreadable_record_is_ignored(tmp_path, data):
-    (tmp_path / "member").mkdir()
-    (tmp_path / "member" / "join").write_bytes(data)
-    with closing(DataDir(path=str(tmp_path))) as data_dir:
-        assert read_record(data_dir) is None
 
 
 def password_in(path):

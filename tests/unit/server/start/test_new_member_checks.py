@@ -8,13 +8,13 @@ import pytest
 
 from petcd.client.errors import FailedPrecondition
 from petcd.server.config.flag_texts import ConfigError
-from petcd.server.start import first_start, join_steps
+from petcd.server.start import first_start, identity, join_steps
 from petcd.server.start.initial_cluster import bootstrap_members, identity_of
+from petcd.server.start.record import Record, read_record, update_record
 from petcd.wire.cluster import Member, MemberListResponse
 from petcd.wire.header import ResponseHeader
 from tests.support.members.startup_fakes import (
     OWN,
-    Peers,
     StoredMember,
     config_of,
     infos,
@@ -28,14 +28,18 @@ LIST = MemberListResponse(header=ResponseHeader(cluster_id=7), members=[Member(I
 
 
 @pytest.fixture
-def peers(monkeypatch):
-    return Peers(monkeypatch, first_start)
+def first(peers, data_dir):
+    def start(config):
+        check = identity.IdentityCheck(config, data_dir, peers, Mock())
+        return asyncio.run(first_start.first_start(config, check))
+
+    return start
 
 
-def test_an_added_member_needs_a_compatible_cluster_and_an_unused_id(peers):
+def test_an_added_member_needs_a_compatible_cluster_and_an_unused_id(first, peers):
     def start():
         config = replace(NEW, initial_cluster_state="existing")
-        return asyncio.run(first_start.first_start(config, peers, Mock()))
+        return first(config)
 
     peers.serve_members(2, infos(1, 2))
     with pytest.raises(ConfigError, match="no member reported a cluster version"):
@@ -47,19 +51,20 @@ def test_an_added_member_needs_a_compatible_cluster_and_an_unused_id(peers):
         start()
 
 
-def test_an_initial_member_without_the_root_password_of_the_others_is_rejected(peers):
+def test_an_initial_member_without_the_root_password_of_the_others_is_rejected(first, peers):
     other = identity_of(NEW, bootstrap_members(NEW), with_auth=True)
     peers.serve_members(2, infos(1, 2), other.ClusterID)
     with pytest.raises(ConfigError, match="bootstrapped with an initial root password"):
-        asyncio.run(first_start.first_start(NEW, peers, Mock()))
+        first(NEW)
 
 
-def test_only_a_newly_restored_member_is_rejected_if_its_id_has_run(peers, monkeypatch):
+def test_only_a_newly_restored_member_is_rejected_if_its_id_has_run(peers, data_dir, monkeypatch):
     def check(wal_start):
-        monkeypatch.setattr(first_start, "load_wal_start", lambda backend: wal_start)
-        asyncio.run(first_start.check_restored(Mock(member=StoredMember(9)), peers))
+        monkeypatch.setattr(identity, "load_wal_start", lambda backend: wal_start)
+        checks = identity.IdentityCheck(NEW, data_dir, peers, Mock())
+        asyncio.run(checks.check_stored_id(Mock(member=StoredMember(9)), Mock()))
 
-    monkeypatch.setattr(first_start, "load_conf_state", lambda backend: Mock(voters=range(9)))
+    monkeypatch.setattr(identity, "load_conf_state", lambda backend: Mock(voters=range(9)))
     peers.serve_members(2, STARTED)
     check((0, 0))
     with pytest.raises(ConfigError, match="already been bootstrapped"):
@@ -85,9 +90,33 @@ def test_a_learner_that_lags_by_one_election_timeout_requests_its_promotion():
     assert len(reasons) == 1 and "petcd doctor" in reasons[0]
 
 
-def test_an_advertised_url_may_be_another_name_of_the_listed_address(peers, monkeypatch):
+def test_an_advertised_url_may_be_another_name_of_the_listed_address(first, monkeypatch):
     alias = "http://alias.invalid:2380"
     resolved = dict.fromkeys((alias, url(1)), "http://192.0.2.1:2380")
     monkeypatch.setattr(first_start, "look_up_urls", AsyncMock(return_value=resolved))
     config = replace(NEW, initial_advertise_peer_urls=(alias,))
-    assert len(asyncio.run(first_start.first_start(config, peers, Mock())).initial_members) == 2
+    assert len(first(config).initial_members) == 2
+
+
+def test_only_a_host_that_ran_in_the_recovered_cluster_ends_a_removal(first, peers, data_dir):
+    config = config_of(joins=False, initial_cluster=initial_cluster(1, 2, 3))
+    initial = bootstrap_members(config)
+    cluster_id = identity_of(config, initial, with_auth=False).ClusterID
+
+    def start_while_only(host, members):
+        peers.pages.clear()
+        peers.serve_members(host, members, cluster_id)
+        first(config)
+
+    with pytest.raises(ConfigError, match="must not bootstrap again"):
+        start_while_only(2, [STARTED[1], *infos(3)])  # Host 3 has been added, but has not started.
+    with pytest.raises(ConfigError, match="must not bootstrap again"):
+        start_while_only(3, initial)  # It boots with its old configuration instead.
+    start_while_only(2, initial)
+    assert read_record(data_dir) == Record()
+
+
+def test_a_new_id_ends_a_removal(first, data_dir):
+    update_record(data_dir, removed_id=9, removed_by=(url(2),))
+    first(NEW)
+    assert read_record(data_dir) == Record()

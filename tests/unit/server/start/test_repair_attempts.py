@@ -10,7 +10,7 @@ import pytest
 
 from petcd.server.peers.rafthttp.errors import MemberRemoved
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
-from petcd.server.start import repair, repair_donors
+from petcd.server.start import repair
 from petcd.server.start.repair import MustBeReplaced, NamedByAlarm, Repair, RepairFailed
 from petcd.server.start.repair_donors import Donors, find_donors
 from tests.support.harness.skipping_loop import run_skipping
@@ -102,7 +102,7 @@ def test_a_repair_without_peers_fails_at_once(attempts, known, message):
 
 
 def test_the_error_says_why_each_peer_is_no_donor(monkeypatch):
-    peers = Peers(monkeypatch, repair_donors)
+    peers = Peers(monkeypatch)
     peers.serve(f"{url(2)}/members", b"starting\n", 503)
     with pytest.raises(RepairFailed, match=f"{url(2)}: starting; {url(3)}: refused"):
         asyncio.run(find_donors(ClusterMembers(peers, OWN.ClusterID), [url(2), url(3)], 1))

@@ -62,6 +62,8 @@ class Context:
     """Called when the peer at this URL has another history, which has removed this member's ID."""
     stream_opened: Callable[[int], None] = lambda peer_id: None
     """Called when a peer has opened its message stream."""
+    met_other_cluster: Callable[[str], None] = lambda url: None
+    """Called when the process at this peer URL has another cluster ID."""
     ignored_ids: set[int] = field(default_factory=set)
     """The peers with which this member exchanges no Raft messages (`hosting.older_peers`)."""
     removal_is_logged: bool = False

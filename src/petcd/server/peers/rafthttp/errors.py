@@ -54,7 +54,7 @@ class TimelineMismatch(PeerError):
 
 
 class MemberRemoved(PeerError):
-    """A peer reports that this member was removed. See also `core.member.forced_recovery`.
+    """A peer reports that this member was removed. See also `core.cluster.identity`.
 
     `is_provisional` is None for etcd, which does not report that.
     """

@@ -7,7 +7,7 @@
     X-PeerURLs             the sender's peer URLs
     X-Raft-To              the intended receiver's member ID (streams only)
     X-Petcd-Restored       the checksum of the restored data; must be equal if both members have one
-    X-Petcd-Timeline       must not conflict with the receiver's claim (`core.member.timeline`)
+    X-Petcd-Timeline       must not conflict with the receiver's claim (`core.cluster.lineage`)
     X-Petcd-Directories    the rest of that claim
     X-Petcd-Committed      the sender's commit index, in hexadecimal
     X-Petcd-Pages          the format of the page copies that the sender can install (streams only)
@@ -21,6 +21,7 @@ from typing import NamedTuple, Protocol
 
 from petcd.base.frozen import Frozen
 from petcd.core.cluster import format_id
+from petcd.core.cluster.lineage import NO_LINEAGE, Lineage
 from petcd.core.member.timeline import Timeline
 from petcd.server.peers.rafthttp.errors import (
     ClusterIdMismatch,
@@ -60,7 +61,7 @@ class Caller(NamedTuple):
 
     member_id: int
     peer_urls: Sequence[str]
-    claim: str = ""
+    lineage: Lineage = NO_LINEAGE
     committed_index: int = 0
     leader_term: int = 0  # if the request carries a heartbeat
 
@@ -106,9 +107,9 @@ class Identity(Frozen):
         """Return the additional headers of a response that reports the requester's removal."""
         return [(PROVISIONAL, b"true" if self.is_provisional(peer_id) else b"false")]
 
-    def rejects(self, sender_id: int, claim: str) -> bool:
+    def rejects(self, sender_id: int, lineage: Lineage) -> bool:
         """Whether a peer's claim shows that the peer has another history than this member."""
-        return self.timeline is not None and self.timeline.rejects(sender_id, claim)
+        return self.timeline is not None and self.timeline.rejects(sender_id, lineage)
 
     def check(self, other: Headers) -> None:
         """Check that the sender of a request is compatible with this member.
@@ -128,22 +129,21 @@ class Identity(Frozen):
         if checksum is not None and other.header(_RESTORED) not in (None, b"%x" % checksum):
             raise RestoredDifferently
         sender = parse_member_id((other.header(b"x-server-from") or b"").decode("latin-1"))
-        if self.rejects(sender or 0, claim_of(other)):
+        if self.rejects(sender or 0, lineage_of(other)):
             raise TimelineMismatch
 
 
 def timeline_headers(timeline: Timeline | None) -> list[Header]:
-    """Return the headers with this member's peer claim, if the member makes one."""
-    claim, _, directories = (timeline.peer_claim() if timeline else "").encode().partition(b" ")
-    return [
-        (name, text) for name, text in ((_TIMELINE, claim), (_DIRECTORIES, directories)) if text
-    ]
+    """Return the headers with this member's lineage, if the member claims one."""
+    own = timeline.lineage() if timeline else NO_LINEAGE
+    parts = (_TIMELINE, own.timeline_text), (_DIRECTORIES, own.directories_text)
+    return [(name, text.encode()) for name, text in parts if text]
 
 
-def claim_of(other: Headers) -> str:
-    """Return the peer claim in a request or response, or ""."""
+def lineage_of(other: Headers) -> Lineage:
+    """Return the lineage that a request or response claims."""
     parts = other.header(_TIMELINE) or b"", other.header(_DIRECTORIES) or b""
-    return b" ".join(parts).decode("latin-1").rstrip()
+    return Lineage.parse(*(part.decode("latin-1") for part in parts))
 
 
 def has_same_page_format(other: Headers) -> bool:
@@ -165,7 +165,7 @@ def sender_of(other: Headers) -> Caller | None:
     )
     if (member_id := parse_member_id(sender)) is None or not urls:
         return None
-    return Caller(member_id, urls.split(","), claim_of(other), parse_member_id(committed) or 0)
+    return Caller(member_id, urls.split(","), lineage_of(other), parse_member_id(committed) or 0)
 
 
 def parse_member_id(text: str) -> int | None:

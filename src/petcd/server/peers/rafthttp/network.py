@@ -61,6 +61,7 @@ class PeerNetwork:
         wall: Callable[[], float] = time.time,
         on_id_removed: Callable[[str], None] = lambda url: None,
         on_stream: Callable[[int], None] = lambda peer_id: None,
+        on_other_cluster: Callable[[str], None] = lambda url: None,
     ) -> None:
         """`client` opens the outgoing connections, and `stop` closes it.
 
@@ -68,6 +69,7 @@ class PeerNetwork:
         `on_removed` is called for each report of this member's removal (`Context.removed`).
         `on_id_removed` is called for such a report from another history (`Context.id_removed`).
         `on_stream` is called with the ID of each peer that opens its message stream.
+        `on_other_cluster` is called with each peer URL at which another cluster responds.
         `audit_snapshot` receives the peer URL of each snapshot upload, and its error or "".
         """
         self._loop = asyncio.get_running_loop()
@@ -88,6 +90,7 @@ class PeerNetwork:
             timeouts,
             on_id_removed,
             on_stream,
+            on_other_cluster,
         )
         self._peers: dict[int, Peer] = {}
         self._remotes: dict[int, Pipeline] = {}

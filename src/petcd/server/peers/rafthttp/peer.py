@@ -15,6 +15,7 @@ etcd, a MsgApp uses the message stream if the append stream is not open.
 from collections.abc import Callable, Sequence
 from concurrent.futures import Executor
 
+from petcd.core.cluster.lineage import NO_LINEAGE, Lineage
 from petcd.core.raft.kinds import MESSAGE_TYPE_NAMES
 from petcd.core.raft.types import Message, MessageType
 from petcd.server.peers.rafthttp.context import Context, PeerStatus
@@ -94,10 +95,12 @@ class Peer:
         self.picker.update(urls)
         self.prober.suspect()
 
-    def attach(self, kind: StreamKind, respond: HttpResponder, claim: str = "") -> None:
+    def attach(
+        self, kind: StreamKind, respond: HttpResponder, lineage: Lineage = NO_LINEAGE
+    ) -> None:
         """Start sending Raft messages through `respond`, the HTTP response to a stream request that
-        the peer has made to this member. `claim` is the timeline in that request."""
-        (self._appends if kind is APPEND else self._messages).attach(respond, claim)
+        the peer has made to this member. `lineage` is the claim in that request."""
+        (self._appends if kind is APPEND else self._messages).attach(respond, lineage)
         self.prober.suspect()
         self.last_stop = ""
         if kind is MESSAGE:

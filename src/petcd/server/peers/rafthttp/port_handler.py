@@ -30,7 +30,6 @@ from urllib.parse import unquote
 
 from petcd.core.cluster import format_id
 from petcd.core.cluster.membership import MemberInfo
-from petcd.core.member.timeline import are_conflicting
 from petcd.core.raft.kinds import MessageType
 from petcd.server.peers.rafthttp.context import DEFAULT_TIMEOUTS, Timeouts
 from petcd.server.peers.rafthttp.errors import (
@@ -44,8 +43,8 @@ from petcd.server.peers.rafthttp.identity import (
     CLUSTER_ID,
     REMOVED_ID,
     Caller,
-    claim_of,
     has_same_page_format,
+    lineage_of,
     names_other_cluster,
     parse_member_id,
     sender_of,
@@ -190,14 +189,13 @@ class PortHandler:
     def _rejection(self, route: Route, request: HttpRequest) -> tuple[int, str] | None:
         """Return the status and the error text if the caller may not use `route`."""
         identity = self._context.identity
-        own_claim = identity.timeline.peer_claim() if identity.timeline else ""
         if request.header(b"origin") is not None:
             return 403, "the peer port does not serve web pages: use a client URL"
         if route.access is OWN_PEER:
             return self._incompatible(request)
         if names_other_cluster(request, identity.cluster_id):
             return 412, str(ClusterIdMismatch())
-        if are_conflicting(own_claim, claim_of(request)):
+        if identity.timeline and identity.timeline.lineage().conflicts_with(lineage_of(request)):
             return 412, str(TimelineMismatch())
         return None
 
@@ -282,7 +280,7 @@ class PortHandler:
         else:
             respond.start(200, headers + timeline_headers(self._context.identity.timeline))
             peer.has_same_page_format = has_same_page_format(request)
-            peer.attach(kind, respond, claim_of(request))
+            peer.attach(kind, respond, lineage_of(request))
 
     def _probing(self, request: HttpRequest, respond: HttpResponder) -> None:
         now = datetime.fromtimestamp(self._wall(), UTC).isoformat().replace("+00:00", "Z")

@@ -24,6 +24,7 @@ from contextlib import suppress
 from petcd.base.frozen import Frozen
 from petcd.core.cluster import format_id
 from petcd.core.cluster.membership import MemberInfo
+from petcd.core.cluster.startup import RemoteCluster
 from petcd.core.member.timeline import Timeline
 from petcd.server.peers.rafthttp.errors import ClusterIdMismatch, PeerError
 from petcd.server.peers.rafthttp.identity import (
@@ -50,13 +51,6 @@ class ClusterUnknown(PeerError):
     def __init__(self, tls_error: TlsFailed | None = None) -> None:
         text = "could not retrieve cluster information from the given URLs"
         super().__init__(text if tls_error is None else f"{text}: {tls_error}")
-
-
-class RemoteCluster(Frozen):
-    """A running cluster, as one of its members describes it."""
-
-    cluster_id: int
-    members: tuple[MemberInfo, ...]
 
 
 class Versions(Frozen):

@@ -15,15 +15,17 @@ that the peer's port refuses connections.
 from collections.abc import Callable
 
 from petcd.core.cluster import format_id
+from petcd.core.cluster.lineage import NO_LINEAGE
 from petcd.server.peers.rafthttp.context import Context, PeerStatus
 from petcd.server.peers.rafthttp.errors import (
+    ClusterIdMismatch,
     MalformedPeerData,
     MemberRemoved,
     PeerError,
     PeerRejected,
     TimelineMismatch,
 )
-from petcd.server.peers.rafthttp.identity import REMOVED_ID, claim_of
+from petcd.server.peers.rafthttp.identity import REMOVED_ID, lineage_of
 from petcd.server.peers.rafthttp.responses import STREAM_OF_REMOVED, response_error
 from petcd.server.peers.rafthttp.stream_kind import APPEND, StreamKind
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
@@ -79,7 +81,7 @@ class StreamReader:
         identity = self._context.identity
         self.url = url
         self._head: ResponseHeaders | None = None
-        self._claim = ""
+        self._lineage = NO_LINEAGE
         self._is_open = False
         self._error_body = b""
         self._received_at = self._dialed_at = self._context.clock.time()
@@ -117,7 +119,7 @@ class StreamReader:
     def head(self, head: ResponseHeaders) -> None:
         """Handle the response headers. Status 200 opens the stream."""
         self._received_at = self._context.clock.time()
-        self._head, self._claim = head, claim_of(head)
+        self._head, self._lineage = head, lineage_of(head)
         self._is_open = head.status == 200
         self._picker.dialed(self.url, is_refused=False)
         if self._is_open:
@@ -131,7 +133,7 @@ class StreamReader:
             self._error_body = (self._error_body + data)[:ERROR_BODY_BYTES_MAX]
             return
         # This member's timeline may have started since the peer accepted the stream.
-        if self._claim and self._context.identity.rejects(self._peer_id, self._claim):
+        if self._context.identity.rejects(self._peer_id, self._lineage):
             self.failed(TimelineMismatch())
             return
         self._received_at = self._context.clock.time()
@@ -183,6 +185,8 @@ class StreamReader:
             self._refused()
         elif isinstance(error, MemberRemoved):
             self._context.removed(self._peer_id, error.is_provisional)
+        elif isinstance(error, ClusterIdMismatch):
+            self._context.met_other_cluster(self.url)
 
     def _close(self) -> None:
         if self._stream is not None:

@@ -7,6 +7,7 @@ peer reads too slowly and too many bytes are queued, new messages are dropped.
 from time import perf_counter
 
 from petcd.core.cluster import format_id
+from petcd.core.cluster.lineage import NO_LINEAGE, Lineage
 from petcd.core.raft.types import Message, MessageType
 from petcd.server.peers.rafthttp.context import Context, PeerStatus
 from petcd.server.peers.rafthttp.stream_kind import StreamKind
@@ -40,7 +41,7 @@ class StreamWriter:
         self._pending_bytes = 0
         self._pending_appends = 0
         self._wrote_at = 0.0
-        self._claim = ""
+        self._lineage = NO_LINEAGE
 
     @property
     def working(self) -> bool:
@@ -53,11 +54,11 @@ class StreamWriter:
         waiting = 0 if self._respond is None else self._respond.queued_bytes
         return waiting + self._pending_bytes
 
-    def attach(self, respond: HttpResponder, claim: str = "") -> None:
+    def attach(self, respond: HttpResponder, lineage: Lineage = NO_LINEAGE) -> None:
         """Start writing to `respond`, the HTTP response to the peer's new stream request. End the
-        response to the peer's previous request, if any. `claim` is the request's timeline."""
+        response to the peer's previous request, if any. `lineage` is the request's claim."""
         self.detach()
-        self._respond, self._claim = respond, claim
+        self._respond, self._lineage = respond, lineage
         self._encoder = self._kind.writer()
         self._wrote_at = self._context.clock.time()
         respond.on_close = lambda: self._lost(respond)
@@ -90,7 +91,7 @@ class StreamWriter:
         if respond is None or not self._pending:
             return
         # This member's timeline may have started since the peer opened the stream.
-        if self._claim and self._context.identity.rejects(self._peer_id, self._claim):
+        if self._context.identity.rejects(self._peer_id, self._lineage):
             self.detach()
             return
         began = perf_counter()

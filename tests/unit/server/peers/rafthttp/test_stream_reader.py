@@ -183,6 +183,6 @@ def test_stopping_cuts_an_open_stream(rig: Rig) -> None:
 
 def test_a_stream_ends_once_the_peer_turns_out_to_have_another_history(rig, monkeypatch) -> None:
     rig.streams[0].answers(200, b"", (b"x-petcd-timeline", b"=01"))
-    monkeypatch.setattr(Identity, "rejects", lambda self, sender, claim: claim == "=01")
+    monkeypatch.setattr(Identity, "rejects", lambda self, sender, lineage: lineage.timeline == 1)
     rig.streams[0].sink.body(frame(Message(MessageType.APP_RESP, LOCAL_ID, REMOTE_ID, 1)))
     assert rig.streams[0].closed and not rig.bench.news.messages

@@ -2,6 +2,7 @@
 
 import pytest
 
+from petcd.core.cluster.lineage import Lineage
 from petcd.core.raft.types import Entry, Message, MessageType
 from petcd.server.peers.rafthttp.context import DEFAULT_TIMEOUTS, PeerStatus
 from petcd.server.peers.rafthttp.identity import Identity
@@ -109,8 +110,8 @@ def test_appends_are_counted_by_follower_and_together(rig: Rig) -> None:
 
 
 def test_a_stream_ends_once_the_peer_turns_out_to_have_another_history(rig, monkeypatch) -> None:
-    rig.writer.attach(respond := FakeResponder(), "=01")
-    monkeypatch.setattr(Identity, "rejects", lambda self, sender, claim: claim == "=01")
+    rig.writer.attach(respond := FakeResponder(), Lineage.parse("=01"))
+    monkeypatch.setattr(Identity, "rejects", lambda self, sender, lineage: lineage.timeline == 1)
     rig.writer.send(app(5))
     rig.writer.flush()
     assert respond.closed and not respond.writes
