@@ -220,12 +220,12 @@ class KeySpace:
     def delete_next(self, keys: list[bytes]) -> None:
         """Delete existing keys as the next changes of the revision that is being written.
 
-        ``keys`` must be in ascending order and not empty. The caller must not modify the list
-        afterwards.
+        ``keys`` must be distinct and not empty. The caller must not modify the list afterwards.
         """
         index = self.index
         main, sub = self.revision + 1, self.sub
-        self._include(keys[0], keys[-1])
+        ascending = sorted(keys)
+        self._include(ascending[0], ascending[-1])
         self.sub += len(keys)
         self._write_tombstones(keys, main, sub)
         for key in keys:
@@ -238,7 +238,7 @@ class KeySpace:
             if self.hidden.revisions:
                 self.hidden.deleted(key, main)
             sub += 1
-        index.move_to_dead(keys, main)
+        index.move_to_dead(ascending, main)
         if len(self._deleted) >= self.step_work:
             self._sort_deleted()
 

@@ -39,7 +39,7 @@ from typing import Final
 
 from petcd.base import steps
 from petcd.base.steps import ROW_BYTES, StepBudget
-from petcd.core.mvcc.delete import delete_steps, read_prev_kvs
+from petcd.core.mvcc.delete import delete_steps, first_keys, read_prev_kvs
 from petcd.core.mvcc.errors import LeaseNotFound
 from petcd.core.mvcc.keyspace import KeySpace
 from petcd.core.mvcc.range import RANGE_KVS, pinned_range_steps, steps_within_revision
@@ -198,7 +198,17 @@ class _Run:
         """Execute a plan and return the TxnResponse fields ``succeeded`` and ``responses``."""
         pieces: list[Piece] = [_SUCCEEDED] if succeeded else []
         enclosing: list[list[Piece]] = []
+        keys: list[bytes] = []  # of consecutive deletes of single keys, which run together
         for op in ops:
+            delete = op.request_delete_range
+            if delete is not None and not (delete.range_end or delete.prev_kv):
+                keys.append(delete.key)
+                if self._budget.spend(1 + len(keys[-1]) // ROW_BYTES):
+                    self._delete_keys(keys, pieces)
+                    yield
+                continue
+            if keys:
+                self._delete_keys(keys, pieces)
             cost = _OPERATION_WORK
             read_bytes, read_keys = self._read_bytes, self._read_keys
             written_bytes = self._space.counts.put_bytes
@@ -206,8 +216,8 @@ class _Run:
                 pieces.append(self._put(op.request_put))
             elif op.request_range is not None:
                 pieces.append(self._range(op.request_range))
-            elif op.request_delete_range is not None:
-                deletion = yield from self._delete(op.request_delete_range)
+            elif delete is not None:
+                deletion = yield from self._delete(delete)
                 pieces.append(deletion)
             elif op is NESTED_SUCCEEDED or op is NESTED_FAILED:
                 enclosing.append(pieces)
@@ -224,6 +234,8 @@ class _Run:
             size = read_bytes - self._read_bytes + self._space.counts.put_bytes - written_bytes
             if self._budget.spend(cost + read_keys - self._read_keys + size // ROW_BYTES):
                 yield
+        if keys:
+            self._delete_keys(keys, pieces)
         return joined(b"", pieces)
 
     def _revision(self) -> int:
@@ -302,6 +314,33 @@ class _Run:
         response = delete_response(self._header(), deleted, prevs or [])
         self._read_bytes -= len(response) if prevs else 0
         return _wrapped(DELETE_RESPONSE, response)
+
+    def _delete_keys(self, keys: list[bytes], pieces: list[Piece]) -> None:
+        """Delete each of ``keys``, add the responses to ``pieces``, and clear ``keys``.
+
+        The result is that of one `_delete` for each key, but the index and the rows are updated
+        only once.
+        """
+        space = self._space
+        found: dict[bytes, None] = {}
+        responses: list[bytes] = []
+        # The response changes only with these two numbers.
+        revision, deleted, response = self._revision(), -1, b""
+        for key in keys:
+            count = 0
+            if key not in found and first_keys(space, key, b"", 1):
+                found[key] = None
+                count = 0 if space.hidden.has_live(key) else 1
+            if count != deleted or (found and revision != self._main):
+                revision, deleted = self._main if found else revision, count
+                header = _HEADER_REVISION + uvarint(revision)
+                response = _wrapped(DELETE_RESPONSE, delete_response(header, deleted, []))
+            responses.append(response)
+        if found:
+            space.delete_next(list(found))
+        space.counts.deletes += len(keys)
+        pieces.append(b"".join(responses))
+        keys.clear()
 
 
 def _wrapped(kind: bytes, response: bytes) -> bytes:

@@ -25,6 +25,59 @@ NESTED_SUCCEEDED: Final = RequestOp()
 NESTED_FAILED: Final = RequestOp()
 NESTED_END: Final = RequestOp()
 
+# Compiled code reads these constants much faster than the attributes of a class.
+_VERSION: Final[int] = CompareTarget.VERSION
+_CREATE: Final[int] = CompareTarget.CREATE
+_MOD: Final[int] = CompareTarget.MOD
+_VALUE: Final[int] = CompareTarget.VALUE
+_LEASE: Final[int] = CompareTarget.LEASE
+_EQUAL: Final[int] = CompareResult.EQUAL
+_NOT_EQUAL: Final[int] = CompareResult.NOT_EQUAL
+_GREATER: Final[int] = CompareResult.GREATER
+_LESS: Final[int] = CompareResult.LESS
+
+
+class _Guard:
+    """The target, operator and operand of a comparison. An operand that is not set is 0 or b""."""
+
+    __slots__ = ("_number", "_result", "_value", "target")
+
+    def __init__(self, compare: Compare) -> None:
+        target = compare.target
+        number: int | None = None
+        if target == _VERSION:
+            number = compare.version
+        elif target == _CREATE:
+            number = compare.create_revision
+        elif target == _MOD:
+            number = compare.mod_revision
+        elif target == _LEASE:
+            number = compare.lease
+        self.target = target
+        self._result = compare.result
+        self._number = number or 0
+        self._value = compare.value or b""
+
+    def accepts(self, number: int) -> bool:
+        """Compare a version, revision or lease ID. As in etcd, an unknown operator always holds."""
+        if self._result == _EQUAL:
+            return number == self._number
+        if self._result == _NOT_EQUAL:
+            return number != self._number
+        if self._result == _GREATER:
+            return number > self._number
+        if self._result == _LESS:
+            return number < self._number
+        return True
+
+    def accepts_value(self, value: bytes) -> bool:
+        """Compare a key's value."""
+        return self.accepts((value > self._value) - (value < self._value))
+
+    def accepts_missing_key(self) -> bool:
+        """For a missing key, all numeric targets are 0 and every value comparison fails."""
+        return self.target != _VALUE and self.accepts(0)
+
 
 class Planner:
     """Builds and checks the plan ``ops`` for the store's revision at the time of construction.
@@ -33,7 +86,7 @@ class Planner:
     compaction. ``count`` is the number of operations in the plan, without the nesting markers.
     """
 
-    __slots__ = ("_budget", "_revision", "_space", "count", "ops")
+    __slots__ = ("_budget", "_has_deletes", "_needed", "_revision", "_space", "count", "ops")
 
     def __init__(self, space: KeySpace, budget: StepBudget) -> None:
         self._space = space
@@ -41,6 +94,9 @@ class Planner:
         self._budget = budget
         self.ops: list[RequestOp] = []
         self.count = 0
+        self._has_deletes = False
+        # The existing keys that a put with `ignore_value` or `ignore_lease` needs.
+        self._needed: set[bytes] = set()
 
     def decide(self, request: TxnRequest) -> Generator[None, None, bool]:
         """Add the operations that ``request`` selects, and return whether its comparisons hold."""
@@ -50,8 +106,11 @@ class Planner:
             if compare.range_end:
                 succeeded = yield from self._holds_for_range(compare)
             else:
-                entries = entries_at(space, [compare.key], self._revision)
-                succeeded, cost = self._holds(compare, entries[0] if entries else None)
+                guard, cost = _Guard(compare), 1
+                if entries := entries_at(space, [compare.key], self._revision):
+                    succeeded, cost = self._holds(guard, entries[0])
+                else:
+                    succeeded = guard.accepts_missing_key()
                 if budget.spend(cost):
                     yield
             if not succeeded:
@@ -60,8 +119,7 @@ class Planner:
             if budget.spend(1):
                 yield
             if op.request_txn is None:
-                ops.append(op)
-                self.count += 1
+                self._add(op)
                 continue
             position = len(ops)
             ops.append(NESTED_FAILED)
@@ -70,9 +128,18 @@ class Planner:
             ops.append(NESTED_END)
         return succeeded
 
+    def _add(self, op: RequestOp) -> None:
+        self.ops.append(op)
+        self.count += 1
+        put = op.request_put
+        if put is None:
+            self._has_deletes = self._has_deletes or op.request_delete_range is not None
+        elif (put.ignore_value or put.ignore_lease) and put.key in self._space.index.live:
+            self._needed.add(put.key)
+
     def _holds_for_range(self, compare: Compare) -> Generator[None, None, bool]:
         """Return whether a comparison holds for every key in its range."""
-        budget, is_empty = self._budget, True
+        budget, guard, is_empty = self._budget, _Guard(compare), True
         end = open_end(compare.range_end)
         for number, entries in enumerate(walk(self._space, compare.key, end, self._revision)):
             # A chunk may be empty although many deleted keys were looked up for it.
@@ -80,44 +147,39 @@ class Planner:
                 yield
             for entry in entries:
                 is_empty = False
-                holds, cost = self._holds(compare, entry)
+                holds, cost = self._holds(guard, entry)
                 if budget.spend(cost):
                     yield
                 if not holds:
                     return False
-        return self._holds(compare, None)[0] if is_empty else True
+        return guard.accepts_missing_key() if is_empty else True
 
-    def _holds(self, compare: Compare, entry: Entry | None) -> tuple[bool, int]:
+    def _holds(self, guard: _Guard, entry: Entry) -> tuple[bool, int]:
         """Return whether a comparison holds for one key, and the work units that this took."""
-        target, space = compare.target, self._space
-        if entry is None:
-            # For a missing key, all numeric targets are 0 and every value comparison fails.
-            holds = _relates(compare.result, 0, _operand(compare))
-            return holds and target != CompareTarget.VALUE, 1
+        target, space = guard.target, self._space
         create, version, main, sub, key = entry
         lease, cost = 0, 1
         # The index has the version and the create revision only of a value that was current when
         # the entry was read, and the lease only of a value that is current now.
-        is_in_index = version > 0 and target != CompareTarget.VALUE
-        if target == CompareTarget.LEASE:
+        is_in_index = version > 0 and target != _VALUE
+        if target == _LEASE:
             lease, is_in_index = space.lease_of.get(key) or 0, space.is_current(entry)
         if not is_in_index:
             kv = space.row(main, sub)
             cost += len(kv) // ROW_BYTES
-            if target == CompareTarget.VALUE:
-                value, operand = kv_value(kv), compare.value or b""
-                return _relates(compare.result, (value > operand) - (value < operand), 0), cost
+            if target == _VALUE:
+                return guard.accepts_value(kv_value(kv)), cost
             create, _, version, lease = decode_kv_meta(kv)
         number = 0
-        if target == CompareTarget.VERSION:
+        if target == _VERSION:
             number = version
-        elif target == CompareTarget.CREATE:
+        elif target == _CREATE:
             number = create
-        elif target == CompareTarget.MOD:
+        elif target == _MOD:
             number = main
-        elif target == CompareTarget.LEASE:
+        elif target == _LEASE:
             number = lease
-        return _relates(compare.result, number, _operand(compare)), cost
+        return guard.accepts(number), cost
 
     def check(self) -> Generator[None]:
         """Raise the error of the first put that would fail, or else that of the first range.
@@ -125,17 +187,8 @@ class Planner:
         The errors are KeyNotFound and LeaseNotFound, and then FutureRevision and Compacted.
         """
         space, budget = self._space, self._budget
-        # The existing keys that a put with `ignore_value` or `ignore_lease` needs.
-        needed: set[bytes] = set()
-        has_deletes = False
-        for op in self.ops:
-            put = op.request_put
-            has_deletes = has_deletes or op.request_delete_range is not None
-            if put and (put.ignore_value or put.ignore_lease) and put.key in space.index.live:
-                needed.add(put.key)
-            if budget.spend(1):
-                yield
-        surviving = SortedKeys() if needed and has_deletes else None
+        needed = self._needed
+        surviving = SortedKeys() if needed and self._has_deletes else None
         if surviving is not None:
             for key in needed:
                 surviving.add(key)
@@ -176,34 +229,3 @@ def check_revision(revision: int, current: int, compacted: int) -> None:
         raise FutureRevision(revision, current)
     if revision and revision < compacted:
         raise Compacted(revision, compacted)
-
-
-def _operand(compare: Compare) -> int:
-    """Return the version, revision or lease ID that a comparison expects.
-
-    `compare.target` selects which field of `compare` holds that number. Returns 0 if that field is
-    not set.
-    """
-    number: int | None = None
-    if compare.target == CompareTarget.VERSION:
-        number = compare.version
-    elif compare.target == CompareTarget.CREATE:
-        number = compare.create_revision
-    elif compare.target == CompareTarget.MOD:
-        number = compare.mod_revision
-    elif compare.target == CompareTarget.LEASE:
-        number = compare.lease
-    return number or 0
-
-
-def _relates(result: int, left: int, right: int) -> bool:
-    """Evaluate ``left <result> right``. An unknown operator is always true, as in etcd."""
-    if result == CompareResult.EQUAL:
-        return left == right
-    if result == CompareResult.NOT_EQUAL:
-        return left != right
-    if result == CompareResult.GREATER:
-        return left > right
-    if result == CompareResult.LESS:
-        return left < right
-    return True
