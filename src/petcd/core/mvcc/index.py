@@ -242,8 +242,7 @@ class KeyIndex:
 
     def count(self, start: bytes, end: bytes) -> int:
         """Count the live keys in [start, end). An empty ``end`` means no upper bound."""
-        low, high = self.ranks(start, end)
-        return high - low
+        return self.ordered.count(start, end)
 
     def ranks(self, start: bytes, end: bytes) -> tuple[int, int]:
         """Return the positions [low, high) in ``ordered`` of the live keys in [start, end)."""

@@ -158,6 +158,17 @@ class SortedKeys:
         group = n // GROUP_RUNS
         return rank + sum(self._group_sizes[:group]) + sum(self._sizes[group * GROUP_RUNS : n])
 
+    def count(self, start: bytes, end: bytes) -> int:
+        """Count the keys in [start, end). An empty ``end`` is unbounded."""
+        if not end:
+            return self._size - (self.rank(start) if start else 0)
+        n = bisect_right(self._bounds, start)
+        if n < len(self._bounds) and self._bounds[n] < end:
+            return self.rank(end) - self.rank(start)
+        keys = self._runs[n].in_order()  # the range is inside this run
+        low = bisect_left(keys, start)
+        return bisect_left(keys, end, low) - low
+
     def by_rank(self, low: int, high: int) -> list[bytes]:
         """Return the keys at positions [low, high) of the sorted order.
 

@@ -97,11 +97,13 @@ class Table:
         values: list[bytes] = []
         left = steps.STEP_BYTES
         try:
-            get, tree = txn.get, self.tree
+            # A cursor finds a row on the page of the previous row without descending the tree.
+            cursor = txn.cursor(self.tree)
+            seek, read = cursor.set_key, cursor.value
             for key in keys:
-                stored: bytes | None = get(key, None, tree)
-                if stored is None:
+                if not seek(key):
                     raise self._verifier.mismatch(self._name)
+                stored: bytes = read()
                 value = stored[:-CHECKSUM_BYTES] if is_sealed else stored
                 parts.append(key)
                 parts.append(stored)

@@ -42,6 +42,7 @@ def look(chance, keys, model):
             assert keys.by_rank(low, low + count) == model[low : low + count]
         case 2:
             between = [key for key in model if start <= key and (not end or key < end)]
+            assert keys.count(start, end) == len(between)
             assert keys.first(start, end, count) == between[:count]
         case 3:
             assert list(keys.following(start)) == model[bisect_left(model, start) :]

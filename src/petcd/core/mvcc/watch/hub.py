@@ -272,10 +272,12 @@ class WatchHub:
         store.retained_revision()  # a new watcher must not retain history that is already compacted
         if 0 < watcher.start_revision < store.compact_revision:
             self._place_one(watcher, _NEVER_RETAINED)
-        elif 0 < watcher.start_revision <= self._notified:
-            self._queue_search(watcher, watcher.start_revision)
-        else:
+        elif not 0 < watcher.start_revision <= self._notified:
             self._place_one(watcher, watcher.start_revision or store.revision + 1)
+        elif self._is_unchanged_key(watcher):
+            self._place_one(watcher, self._notified + 1)
+        else:
+            self._queue_search(watcher, watcher.start_revision)
 
     def remove(self, watcher: Watcher) -> None:
         """Permanently stop delivering events to a watcher."""
@@ -439,6 +441,13 @@ class WatchHub:
             self._on_unsynced()
 
     # ------------------------------------------------------------ catching up ---------------------
+
+    def _is_unchanged_key(self, watcher: Watcher) -> bool:
+        """Whether a watcher of one key has missed no event, as is usual for a lock's waiter."""
+        if watcher.end is not None:
+            return False
+        key, first = watcher.key, watcher.start_revision
+        return steps.finish(self._store.search_steps(key, None, first, SEARCH_WORK_MIN)) == []
 
     def _queue_search(self, watcher: Watcher, position: int) -> None:
         """Queue a search, unless one read of the history is cheaper than the waiting searches."""

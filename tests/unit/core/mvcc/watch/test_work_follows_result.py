@@ -182,3 +182,25 @@ def test_quiet_watchers_do_not_read_a_few_large_revisions(new_store, make_world,
             world.client().create(b"quiet%d" % number, start_revision=2)
         world.catch_up()
         assert world.hub.slow_watcher_count == 0
+
+
+def test_a_watcher_of_a_key_that_has_not_changed_since_its_start_needs_no_catch_up(
+    new_store, make_world
+):
+    store = new_store()
+    for each in (b"quiet", b"deleted", b"other"):
+        store.put_plain(each, b"v")
+    store.delete_range(DeleteRangeRequest(key=b"deleted"))
+    store.take_changes()
+    world = make_world(store)
+    client = world.client()
+    client.created(b"quiet", start_revision=3)
+    assert world.hub.slow_watcher_count == world.signals == 0
+    client.created(b"quiet", start_revision=2)
+    client.created(b"deleted", start_revision=5)
+    assert world.hub.slow_watcher_count == 2
+    store.put_plain(b"quiet", b"v")
+    world.hub.notify(store.take_changes())
+    world.catch_up()
+    seen = [(one.watch_id, e.kv.mod_revision) for one in client.take() for e in one.events]
+    assert sorted(seen) == [(0, 6), (1, 2), (1, 6), (2, 5)]
