@@ -12,8 +12,10 @@ Standard clients already send that encoding, so `canonical` proves this and save
 The module avoids dynamic features so that mypyc can compile it.
 """
 
-from typing import Any
+from collections.abc import Generator
+from typing import Any, Final
 
+from petcd.base import steps
 from petcd.wire.varint import DecodeError, read_varint
 from petcd.wire.walking import (
     BOOL,
@@ -25,6 +27,10 @@ from petcd.wire.walking import (
     UINT64,
     Tables,
 )
+
+_UNPROVED: Final = -1
+# Consecutive fields of one message: (tables, start, end, nesting levels that are still allowed).
+_Fields = tuple[Tables, int, int, int]
 
 
 def canonical(kind: Any, data: bytes) -> bytes:
@@ -45,40 +51,78 @@ def is_canonical(tables: Tables, data: bytes) -> bool:
     string or a negative enum value, the result is False.
     """
     try:
-        return _are_canonical_fields(tables, data, 0, len(data), MESSAGE_DEPTH_MAX)
+        return _prove(tables, data, 0, len(data), MESSAGE_DEPTH_MAX, 0, None) != _UNPROVED
     except DecodeError, IndexError:
         return False
 
 
-def _are_canonical_fields(tables: Tables, data: bytes, pos: int, end: int, depth: int) -> bool:
+def is_canonical_steps(tables: Tables, data: bytes) -> Generator[None, None, bool]:
+    """Compute `is_canonical` in short steps."""
+    later: list[_Fields] = [(tables, 0, len(data), MESSAGE_DEPTH_MAX)]
+    left = steps.STEP_ITEMS
+    while later:
+        if not left:
+            yield
+            left = steps.STEP_ITEMS
+        tables, pos, end, depth = later.pop()
+        try:
+            left = _prove(tables, data, pos, end, depth, left, later)
+        except DecodeError, IndexError:
+            return False
+        if left == _UNPROVED:
+            return False
+    return True
+
+
+def _prove(
+    tables: Tables,
+    data: bytes,
+    pos: int,
+    end: int,
+    depth: int,
+    left: int,
+    later: list[_Fields] | None,
+) -> int:
+    """Check the fields in `data[pos:end]`. Returns `_UNPROVED`, or `left` minus their number.
+
+    When `left` has reached 0, the rest of a message from its next list element on goes to `later`,
+    if given. Only the order of that element is checked now, because it depends on earlier fields.
+    """
     if depth < 1 or tables.has_required_fields:
-        return False
+        return _UNPROVED
     last_tag, has_oneof = 0, False
     while pos < end:
+        start = pos
         tag, pos = _read_shortest_varint(data, pos)
         entry = tables.by_tag.get(tag)
         if entry is None:
-            return False
+            return _UNPROVED
         _, kind, mode, target, siblings = entry
         is_list_of_messages = mode == REPEATED and kind == MESSAGE
         if tag < last_tag or (tag == last_tag and not is_list_of_messages):
-            return False
+            return _UNPROVED
         if (mode >= REPEATED and not is_list_of_messages) or (has_oneof and siblings):
-            return False
+            return _UNPROVED
+        if left:
+            left -= 1
+        elif is_list_of_messages and later is not None and not has_oneof:
+            later.append((tables, start, end, depth))
+            return 0
         last_tag, has_oneof = tag, has_oneof or bool(siblings)
         number, pos = _read_shortest_varint(data, pos)
         if not _is_written_unchanged(kind, mode, number):
-            return False
+            return _UNPROVED
         if kind < BYTES:
             continue
         if number > end - pos:
-            return False
+            return _UNPROVED
         if kind == MESSAGE:
             inner: Tables = target._tables or target.tables()
-            if not _are_canonical_fields(inner, data, pos, pos + number, depth - 1):
-                return False
+            left = _prove(inner, data, pos, pos + number, depth - 1, left, later)
+            if left == _UNPROVED:
+                return _UNPROVED
         pos += number
-    return pos == end
+    return left if pos == end else _UNPROVED
 
 
 def _is_written_unchanged(kind: int, mode: int, number: int) -> bool:

@@ -274,14 +274,20 @@ class Message(metaclass=_MessageType):
         return f"{type(self).__name__}({', '.join(shown)})"
 
 
+def _is_flat(cls: type[Message]) -> bool:
+    return not any(f.kind == MESSAGE or f.repeated() for f in cls.FIELDS)
+
+
 def _tables_of(cls: type[Message]) -> Tables:
     tables = Tables(list(cls._plain), list(cls._lists), {f.number for f in cls.FIELDS})
+    tables.is_flat = _is_flat(cls)
     for f in sorted(cls.FIELDS, key=lambda f: f.number):
         target: Any = f.target
         if isinstance(target, str):
             target = getattr(sys.modules[cls.__module__], target)
         zero = target().encode() if f.kind == MESSAGE and f.mode == ALWAYS else b""
-        tables.is_flat &= f.kind != MESSAGE
+        if f.kind == MESSAGE and (f.repeated() or not _is_flat(target)):
+            tables.branches.append(f.name)
         tables.has_required_fields |= f.mode == ALWAYS
         tables.rows.append((f.name, f.kind, f.mode, f.tag, zero))
         tables.by_name[f.name] = (f.kind, f.mode, f.tag, target)

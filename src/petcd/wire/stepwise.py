@@ -33,8 +33,13 @@ from petcd.wire.walking import (
 # A message with fewer fields is decoded in one step. A field has at least two bytes.
 LIGHT_FIELDS: Final = 1024
 LIGHT_BYTES: Final = 2 * LIGHT_FIELDS
-# The decoder passes runs of fields of about this length to `walking.merge`.
-_RUN_BYTES: Final = 256
+# The decoder passes runs of fields with fewer items than this to `walking.merge`.
+_RUN_ITEMS: Final = 128
+# A field with more levels of sub-messages is never part of a run. Without this limit, the items of
+# a deeply nested field would be counted again at every level.
+_RUN_DEPTH: Final = 6
+# A long packed list is read in parts of about this length.
+_PACKED_BYTES: Final = 256
 
 
 # -- decoding --------------------------------------------------------------------------------------
@@ -42,39 +47,48 @@ _RUN_BYTES: Final = 256
 
 def is_light(kind: type[Message], data: bytes) -> bool:
     """Return whether decoding `data` as a `kind` message takes at most one step."""
-    if len(data) <= LIGHT_BYTES:
+    size = len(data)
+    if size <= LIGHT_BYTES:
         return True
     try:
-        return _items_left(kind.tables(), data, 0, len(data), LIGHT_FIELDS) > 0
+        return _count(kind.tables(), data, 0, size, size, LIGHT_FIELDS, LIGHT_FIELDS)[0] > 0
     except DecodeError, IndexError:
         return False
 
 
-def _items_left(tables: Tables, data: bytes, pos: int, end: int, left: int) -> int:
-    """Subtract the number of fields in `data[pos:end]` from `left`, and stop counting at zero.
+def _count(
+    tables: Tables, data: bytes, pos: int, stop: int, end: int, left: int, depth: int
+) -> tuple[int, int]:
+    """Subtract the items of the fields that start in `data[pos:stop]` from `left`.
 
-    A sub-message counts twice, because it needs an object. That also limits the recursion.
+    Returns what is left, and the end of these fields. Nothing is left if the fields have too many
+    items, contain a group, or have more than `depth` levels of sub-messages. A field is one item. A
+    sub-message counts twice, because it needs an object. That also limits the recursion.
+
+    Raises DecodeError or IndexError if a field is malformed, or extends beyond `end`.
     """
-    while pos < end and left > 0:
+    by_tag = tables.by_tag
+    while pos < stop and left > 0:
         left -= 1
         tag, pos = read_varint(data, pos)
-        entry = tables.by_tag.get(tag)
+        if tag & 7 == GROUP_START:
+            return 0, pos
+        entry = by_tag.get(tag) if tag & 7 == LENGTH else None
         if entry is None:
-            if tag & 7 == GROUP_START:
-                return 0
             pos = skip_field(data, pos, end, tag)
             continue
-        number, pos = read_varint(data, pos)
-        if tag & 7 != LENGTH:
-            continue
-        if pos + number > end:
-            return 0
+        size, start = read_varint(data, pos)
+        pos = start + size
+        if pos > end:
+            raise DecodeError("truncated field")
         if entry[1] >= RUN:
-            left -= number
+            left -= size
         elif entry[1] == MESSAGE:
-            left = _items_left(entry[3].tables(), data, pos, pos + number, left - 1)
-        pos += number
-    return left
+            if not depth:
+                return 0, pos
+            inner: Tables = entry[3]._tables or entry[3].tables()
+            left = _count(inner, data, start, pos, pos, left - 1, depth - 1)[0]
+    return left, pos
 
 
 class _ListTooLong(Exception):
@@ -117,10 +131,9 @@ class _Decoder:
         """Read the fields in `data[pos:end]` into `message`, like `walking.merge`."""
         tables: Tables = message.tables()
         while pos < end:
-            stop = self._end_of_run(tables, pos, end)
+            stop, items = self._next_run(tables, pos, end)
             if stop > pos:
                 walking.merge(message, tables, self._data, pos, stop, depth)
-                items = min(stop - pos, _RUN_BYTES) + (stop - pos) // ITEM_BYTES
             else:
                 stop = yield from self._long_field(message, pos, end, depth)
                 items = 8
@@ -129,26 +142,21 @@ class _Decoder:
             if self._budget.spend(items):
                 yield
 
-    def _end_of_run(self, tables: Tables, start: int, end: int) -> int:
-        """Return the end of the fields from `start` on that can be decoded at once.
+    def _next_run(self, tables: Tables, start: int, end: int) -> tuple[int, int]:
+        """Return the end and the work of the fields from `start` on that can be decoded at once.
 
         A malformed field counts as such a field, because `walking.merge` stops at the error.
         """
-        data, pos = self._data, start
+        data, pos, left = self._data, start, _RUN_ITEMS
         try:
-            while pos < end and pos - start < _RUN_BYTES:
-                tag, after = read_varint(data, pos)
-                if tag & 7 == GROUP_START:
-                    return end if tag >> 3 in tables.numbers else pos
-                after = skip_field(data, after, end, tag)
-                if after - pos > _RUN_BYTES:
-                    entry = tables.by_tag.get(tag)
-                    if entry is not None and entry[1] >= MESSAGE:
-                        return pos
-                pos = after
+            while pos < end and left > 0:
+                rest, after = _count(tables, data, pos, pos + 1, end, left, _RUN_DEPTH)
+                if rest <= 0:
+                    break
+                left, pos = rest - (after - pos) // ITEM_BYTES, after
         except DecodeError, IndexError:
-            return end
-        return pos
+            pos = end
+        return pos, 2 * (_RUN_ITEMS - left)  # each item is counted, and then decoded
 
     def _long_field(
         self, parent: Any, pos: int, end: int, depth: int
@@ -156,6 +164,8 @@ class _Decoder:
         """Read a long sub-message, a long packed list or a group. Returns the field's end."""
         tag, start = read_varint(self._data, pos)
         if tag & 7 == GROUP_START:
+            if tag >> 3 in parent.tables().numbers:  # `merge` rejects the wire type
+                walking.merge(parent, parent.tables(), self._data, pos, end, depth)
             return (yield from self._skip_group(pos, end))
         size, start = read_varint(self._data, start)
         name, kind, mode, target, siblings = parent.tables().by_tag[tag]
@@ -183,13 +193,13 @@ class _Decoder:
     ) -> Generator[None]:
         data = self._data
         while pos < end:
-            stop = min(pos + _RUN_BYTES, end)
+            stop = min(pos + _PACKED_BYTES, end)
             if stop < end:
                 stop = min(read_varint(data, stop - 1)[1], end)  # do not split a number
             walking.read_run(getattr(message, name), kind, data, pos, stop)
             pos = stop
             self._trim(message, depth)
-            if self._budget.spend(_RUN_BYTES):
+            if self._budget.spend(_PACKED_BYTES):
                 yield
 
     def _skip_group(self, pos: int, end: int) -> Generator[None, None, int]:
@@ -214,7 +224,8 @@ class _Decoder:
 
     def _trim(self, message: Any, depth: int) -> None:
         """Keep the lists of `message` short, as `decode_steps` describes."""
-        if not message.tables().lists:
+        tables: Tables = message.tables()
+        if not tables.lists:
             return
         for field in message.FIELDS:
             if field.mode < REPEATED:
@@ -276,14 +287,16 @@ def release_steps(message: Any) -> Generator[None]:
     budget, pending = StepBudget(), [message]
     while pending:
         parent = pending.pop()
-        for name, kind, mode, _, _ in parent.tables().rows:
+        tables: Tables = parent._tables or parent.tables()
+        for name in tables.branches:
             value = getattr(parent, name)
-            if kind != MESSAGE or not value:
+            if not value:
                 continue
-            if mode != REPEATED:
+            if name not in tables.lists:
                 pending.append(value)
                 continue
-            pending += (parent, *value[-16:])
+            pending.append(parent)
+            pending += value[-16:]
             del value[-16:]
             break
         if budget.spend(2):

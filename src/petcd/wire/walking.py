@@ -61,7 +61,8 @@ class Tables:
     """The tables needed to encode and decode one message class."""
 
     __slots__ = (
-        "by_name", "by_tag", "has_required_fields", "is_flat", "lists", "numbers", "plain", "rows",
+        "branches", "by_name", "by_tag", "has_required_fields", "is_flat", "lists", "numbers",
+        "plain", "rows",
     )  # fmt: skip
 
     def __init__(self, plain: list[tuple[str, Any]], lists: list[str], numbers: set[int]) -> None:
@@ -70,8 +71,10 @@ class Tables:
         self.lists = lists
         """The attribute names of the repeated fields."""
         self.numbers = numbers
-        self.is_flat = not lists
+        self.is_flat = False
         """Whether the class has neither lists nor sub-messages."""
+        self.branches: list[str] = []
+        """The attribute names of the lists of messages, and of sub-messages that are not flat."""
         self.has_required_fields = False
         """Whether a field has the mode ALWAYS."""
         self.rows: list[tuple[str, int, int, bytes, bytes]] = []

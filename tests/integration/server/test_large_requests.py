@@ -14,6 +14,7 @@ from petcd.transport.http import HttpRequest
 from petcd.transport.http1.web_socket import TEXT, WebSocketReader
 from petcd.wire import auth as a
 from petcd.wire import kv, lease
+from petcd.wire.fast.hot import parse_internal
 from tests.support.members.server_cluster import ServerCluster
 from tests.support.protocols.large_requests import nested_txn
 from tests.unit.transport.test_web_socket import sent
@@ -57,6 +58,17 @@ def test_a_large_transaction_is_checked_like_a_small_transaction(start) -> None:
         with pytest.raises(ClientError, match=error):
             running.call(KV + b"Txn", request, kv.TxnResponse)
     assert running.server.engine.memory.requests.used_bytes == 0
+
+
+@pytest.mark.parametrize("padding", [b"", PADDING], ids=["canonical", "padded"])
+def test_a_large_transaction_is_proposed_canonically_and_decoded_only_once(start, padding) -> None:
+    running, body, seen = start(), many_puts().encode(), []
+    applier = running.server.engine.member.applier
+    applier.before_entry = lambda _, data: seen.append(
+        (parse_internal(data)[2], len(applier._decoded))
+    )
+    running.connection.unary(KV + b"Txn", body + padding, 10)
+    assert (body, 1) in seen and not applier._decoded
 
 
 def test_a_large_transaction_needs_permission_for_every_key(start) -> None:

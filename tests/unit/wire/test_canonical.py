@@ -4,7 +4,8 @@ import random
 
 import pytest
 
-from petcd.wire.canonical import canonical, is_canonical
+from petcd.base import steps
+from petcd.wire.canonical import canonical, is_canonical, is_canonical_steps
 from petcd.wire.codec import MESSAGE_DEPTH_MAX, DecodeError
 from petcd.wire.kv import Compare, PutRequest, RequestOp, TxnRequest
 from petcd.wire.raftpb import HardState
@@ -48,6 +49,26 @@ def test_ordinary_puts_and_transactions_are_not_encoded_again():
     for request in (*puts, TxnRequest(compare=guards, success=[*operations, nested])):
         data = request.encode()
         assert canonical(type(request), data) is data
+
+
+@pytest.mark.parametrize("step_items", [1, 2, 5, 30])
+def test_the_proof_in_steps_has_the_same_result(step_items, monkeypatch):
+    monkeypatch.setattr(steps, "STEP_ITEMS", step_items)
+    chance, results = random.Random(step_items), []
+    for _, request in requests(chance, 300):
+        tables, data = request.tables(), request.encode()
+        at = chance.randrange(len(data) + 1)
+        for each in (data, data * 2, varied(request, chance), data[:at] + b"\0" + data[at + 1 :]):
+            results.append(steps.finish(is_canonical_steps(tables, each)))
+            assert results[-1] == is_canonical(tables, each), each
+    assert 200 < sum(results) < len(results) - 200
+
+
+def test_a_large_transaction_is_proved_in_many_steps():
+    puts = [RequestOp(request_put=PutRequest(key=b"k"))] * 100
+    request = TxnRequest(failure=[RequestOp(request_txn=TxnRequest(success=puts))] * 100)
+    yields = list(is_canonical_steps(TxnRequest.tables(), request.encode()))
+    assert len(yields) >= 30_000 // (steps.STEP_ITEMS + 10)
 
 
 def test_a_missing_required_field_is_added():

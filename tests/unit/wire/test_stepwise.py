@@ -43,7 +43,9 @@ def test_results_and_errors_equal_those_of_the_general_codec(seed: int) -> None:
     assert finish(decode_steps(TxnRequest, data)) == txn
     for _ in range(40):
         at = rng.randrange(len(data) + 1)
-        odd = rng.choice((b"", b"\x7b\x08\x01\x7c", b"\x7b", b"\x78\x01", rng.randbytes(1)))
+        odd = rng.choice(
+            (b"", b"\x7b\x08\x01\x7c", b"\x7b", b"\x13\x14", b"\x78\x01", rng.randbytes(1))
+        )
         changed = data[:at] + odd + data[at + rng.choice((0, 1, len(data))) :]
         assert outcome(TxnRequest, changed, True) == outcome(TxnRequest, changed, False)
 
@@ -59,6 +61,21 @@ def test_many_small_fields_take_many_steps(data: bytes) -> None:
 
 def test_a_long_value_is_light() -> None:
     assert is_light(PutRequest, PutRequest(key=b"k", value=bytes(1 << 20)).encode())
+
+
+@pytest.mark.parametrize("value_bytes", [0, 100, 1000])
+def test_steps_follow_the_number_of_fields_and_not_their_length(value_bytes: int) -> None:
+    put = RequestOp(request_put=PutRequest(key=b"k", value=bytes(value_bytes)))
+    assert 8 <= count(decode_steps(TxnRequest, TxnRequest(success=[put] * 1000).encode())) <= 16
+
+
+def test_deep_nesting_does_not_multiply_the_steps() -> None:
+    chain = TxnRequest()
+    for _ in range(100):
+        chain = TxnRequest(success=[RequestOp(request_txn=chain)])
+    data = chain.encode() * 20
+    assert finish(decode_steps(TxnRequest, data)) == TxnRequest.decode(data)
+    assert count(decode_steps(TxnRequest, data)) <= 70
 
 
 def test_decoding_stops_at_a_list_that_is_too_long() -> None:

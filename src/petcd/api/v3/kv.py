@@ -377,8 +377,9 @@ class KvService:
 
     def _txn_prepared(self, call: UnaryCall, outcome: Write | TxnRequest | Exception) -> None:
         if isinstance(outcome, Write):
-            body = outcome.body
-            propose_body(self._host, call, TXN, body, self._respond_txn, (call, body))
+            body, request, size = outcome
+            context = (call, body)
+            propose_body(self._host, call, TXN, body, self._respond_txn, context, request, size)
         elif isinstance(outcome, TxnRequest):
             self._read_txn(call, outcome)
         elif isinstance(outcome, QuotaExceeded):

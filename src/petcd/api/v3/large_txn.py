@@ -1,10 +1,11 @@
 """Prepares a transaction that has too many fields to be handled in one step.
 
-    decode -> validate -> count against the quota -> check permissions -> encode -> free
+    decode -> validate -> count against the quota -> check permissions -> make canonical
 
 The checks and their order are those of `KvService.txn`. A legal nested transaction can have 200,000
 operations, and their objects take many times the size of the request. That memory is charged to the
-memory budget while the objects are being created.
+memory budget while the objects are being created. A write of moderate size keeps its objects until
+it is applied (see `Applier.remember`). Any other write frees them in steps, and is decoded again.
 
 A small transaction also takes this path if `needs_revision_check` is true for it.
 """
@@ -22,17 +23,26 @@ from petcd.core.member.quota import txn_cost_steps
 from petcd.core.mvcc.errors import Compacted, FutureRevision, MvccError
 from petcd.core.mvcc.validation import check_txn_steps, is_readonly
 from petcd.transport.http2.call import UnaryCall
+from petcd.wire.canonical import is_canonical_steps
 from petcd.wire.kv import TxnRequest
 from petcd.wire.stepwise import decode_steps, encode_steps, release_steps
 
 # An estimate of the memory for the objects that one step of the decoder creates.
 STEP_MEMORY_BYTES: Final = 24 << 10
+# A write keeps at most this much memory in objects, which is little enough to be freed at once.
+KEPT_BYTES_MAX: Final = 64 * STEP_MEMORY_BYTES
 
 
 class Write(NamedTuple):
-    """A checked transaction to propose. `body` is its canonical encoding."""
+    """A checked transaction to propose.
+
+    `body` is its canonical encoding. `request`, if kept, is its decoded form, whose objects take
+    about `objects_bytes`.
+    """
 
     body: bytes
+    request: TxnRequest | None = None
+    objects_bytes: int = 0
 
 
 def needs_revision_check(host: Host, request: TxnRequest) -> bool:
@@ -71,7 +81,10 @@ class LargeTxn:
                 yield from check_txn_steps(request, self._host.max_txn_ops)
                 if is_readonly(request):  # such a transaction is never nested, so it is small
                     return request
-                outcome: Write | Exception = yield from self._write(request)
+                body = yield from self._write(request)
+                if self._reserved_bytes <= KEPT_BYTES_MAX:
+                    return Write(body, request, self._reserved_bytes)
+                outcome: Write | Exception = Write(body)
             except (MvccError, QuotaExceeded, AuthError) as error:
                 outcome = error.with_traceback(None)  # the traceback refers to the request
             yield from release_steps(request)
@@ -96,7 +109,7 @@ class LargeTxn:
             self._reserved_bytes += STEP_MEMORY_BYTES
             yield
 
-    def _write(self, request: TxnRequest) -> Generator[object, None, Write]:
+    def _write(self, request: TxnRequest) -> Generator[object, None, bytes]:
         cost = yield from txn_cost_steps(request)
         if cost and cost >= self._host.headroom_bytes:
             raise QuotaExceeded
@@ -112,7 +125,9 @@ class LargeTxn:
             yield from self._authorize(request)
         if needs_revision_check(self._host, request):
             yield from self._check_revisions(request)
-        return Write((yield from encode_steps(request)))
+        if (yield from is_canonical_steps(TxnRequest.tables(), self._body)):
+            return self._body
+        return (yield from encode_steps(request))
 
     def _check_revisions(self, request: TxnRequest) -> Generator[object]:
         """Raise unless the revisions of both branches are available after a linearizable read."""

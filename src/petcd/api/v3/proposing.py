@@ -18,13 +18,15 @@ def propose_body[ContextT](
     finish: Applied[ContextT],
     context: ContextT,
     decoded: TxnRequest | None = None,
+    objects_bytes: int = 0,
 ) -> None:
     """Propose an encoded request as the field `field_number` of an InternalRaftRequest.
 
     `body` must be canonical (see `wire.canonical`), so never pass a client's bytes unchecked.
     `finish(context, outcome)` receives the outcome. A request that is too large is rejected inside
     this call. For a transaction, the caller may pass the decoded form of `body` as `decoded`, so
-    that this member need not decode the entry again to apply it.
+    that this member need not decode the entry again to apply it. `objects_bytes` is the memory of
+    a large `decoded`.
     """
     request_id = host.next_request_id()
     data = internal_request(request_id, field_number, body, *(call.identity or NOBODY))
@@ -32,7 +34,7 @@ def propose_body[ContextT](
         finish(context, RequestTooLarge(len(data), host.max_request_bytes))
         return
     if decoded is not None:
-        host.member.applier.remember(request_id, body, decoded)
+        host.member.applier.remember(request_id, body, decoded, objects_bytes)
     host.propose(request_id, data, finish, context, call)
 
 

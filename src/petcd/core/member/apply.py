@@ -30,6 +30,7 @@ This module does not respond to clients, elect leaders or perform I/O.
 Source: the apply layer of etcd 3.5 (backend, quota and alarm appliers).
 """
 
+from collections import OrderedDict
 from collections.abc import Callable, Generator
 from functools import partial
 from typing import Final
@@ -165,7 +166,8 @@ class Applier:
         self.before_entry: Callable[[int, bytes], None] | None = None
         self._backend = backend
         self._who: Identity | None = None  # The current entry's user. None if auth is disabled.
-        self._decoded: dict[int, tuple[bytes, TxnRequest]] = {}
+        # (encoded, decoded, charged bytes) by request ID, oldest first
+        self._decoded: OrderedDict[int, tuple[bytes, TxnRequest, int]] = OrderedDict()
         self._decoded_bytes = 0
         self._handlers: dict[int, Callable[[bytes], Outcome]] = {
             PUT: self._put,
@@ -317,25 +319,27 @@ class Applier:
             self.access.check_delete(self._who, request)
         return (yield from self.store.delete_range_steps(request))
 
-    def remember(self, request_id: int, body: bytes, request: TxnRequest) -> None:
+    def remember(
+        self, request_id: int, body: bytes, request: TxnRequest, objects_bytes: int = 0
+    ) -> None:
         """Cache a decoded transaction that this member proposes, to avoid decoding it on apply.
 
         The cached transaction is used only if the committed entry has the same request ID and
-        bytes, so this member gets the same result as members that decode the entry. The cache is
-        cleared when it reaches its size limit, so requests that are never committed do not
-        accumulate.
+        bytes, so this member gets the same result as members that decode the entry. A full cache
+        drops its oldest transactions, so requests that are never committed do not accumulate.
+
+        `objects_bytes` is the memory of a large `request`. The caller must not use `request` again.
         """
-        size = REMEMBERED_OVERHEAD_BYTES + len(body)
+        size = REMEMBERED_OVERHEAD_BYTES + len(body) + objects_bytes
         self._decoded_bytes += size
-        if self._decoded_bytes > REMEMBERED_BYTES_MAX:
-            self._decoded.clear()
-            self._decoded_bytes = size
-        self._decoded[request_id] = body, request
+        while self._decoded and self._decoded_bytes > REMEMBERED_BYTES_MAX:
+            self._decoded_bytes -= self._decoded.popitem(last=False)[1][2]
+        self._decoded[request_id] = body, request, size
 
     def _txn(self, request_id: int, body: bytes) -> Steps:
         known = self._decoded.pop(request_id, None)
         if known is not None:
-            self._decoded_bytes -= REMEMBERED_OVERHEAD_BYTES + len(known[0])
+            self._decoded_bytes -= known[2]
         self._reject_if_corrupt()
         request = known[1] if known is not None and known[0] == body else None
         if not is_light(TxnRequest, body):

@@ -49,7 +49,7 @@ class FakeHost:
     def next_request_id(self):
         return 1
 
-    def remember(self, request_id, body, request):
+    def remember(self, request_id, body, request, objects_bytes):
         assert request.encode() == TxnRequest.decode(body).encode()
 
     def propose(self, request_id, data, finish, context, caller=None):

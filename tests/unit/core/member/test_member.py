@@ -123,7 +123,14 @@ def test_transactions_whose_entries_never_come_take_little_memory(rig):
     applier = rig.member.applier
     for number in range(200):
         applier.remember(number, bytes(1 << 20), TxnRequest())
-    assert sum(len(body) for body, _ in applier._decoded.values()) <= 16 << 20
+    assert sum(len(body) for body, *_ in applier._decoded.values()) <= 16 << 20
+
+
+def test_the_objects_of_a_large_transaction_count_and_the_oldest_is_dropped_first(rig):
+    applier = rig.member.applier
+    for number in range(20):
+        applier.remember(number, b"", TxnRequest(), 1 << 20)
+    assert list(applier._decoded) == list(range(5, 20))
 
 
 def test_a_member_ends_at_an_entry_that_it_cannot_read(rig):
