@@ -5,7 +5,6 @@ The incidents run on copies of the volumes and make their own checks, like those
 
 from dataclasses import replace
 
-from petcd.base.reasons import REMOVED
 from petcd.client import methods
 from petcd.tools.recover.directory import locked_survivor
 from petcd.wire.cluster import MemberAddRequest
@@ -41,7 +40,7 @@ class ForcedRecoveries(OtherClusters):
             host.start()
         self._cluster.expect("removed members must exit", lambda: all(h.error for h in hosts))
         for host in hosts:
-            self._require(REMOVED in str(host.error), "a wrong exit", host)
+            self._require("permanently removed" in str(host.error), "a wrong exit", host)
             host.stop()
 
     def _stay_removed(self, survivor: Host, rebuilt: list[Host]) -> None:

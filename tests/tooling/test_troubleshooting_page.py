@@ -4,7 +4,6 @@ import ast
 import functools
 import re
 
-from petcd.base import reasons
 from tests.support.docs.examples import DOCS
 
 PAGE = DOCS / "operating/troubleshooting.md"
@@ -15,12 +14,8 @@ PLACEHOLDER = "\0"
 
 @functools.cache
 def sources() -> list[str]:
-    """Return each module's text, with the shared phrases written out in its f-strings."""
-
-    def phrase(field: re.Match[str]) -> str:
-        return getattr(reasons, field[1], field[0])
-
-    return [re.sub(r"\{([A-Z_]+)\}", phrase, path.read_text()) for path in SOURCE.rglob("*.py")]
+    """Return each module's text."""
+    return [path.read_text() for path in SOURCE.rglob("*.py")]
 
 
 @functools.cache

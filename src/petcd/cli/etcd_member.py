@@ -11,7 +11,6 @@ from dataclasses import replace
 
 import google_crc32c
 
-from petcd.base.reasons import REMOVED
 from petcd.cli import COMMAND_PREFIX_VARIABLE
 from petcd.cli.etcd_help import USAGE, flag_help
 from petcd.cli.serving import serve
@@ -226,7 +225,7 @@ class MemberProcess:
     def status(self) -> str:
         """Return the text for `systemctl status`."""
         if self.is_removed:
-            return REMOVED
+            return str(MemberRemoved())
         return self._stop_status or self._server.status()
 
     def _handle_hangup(self) -> None:
@@ -405,7 +404,7 @@ def exit_after(error: Exception, config: ServerConfig, log: Logger) -> int:
     if isinstance(error, MemberRemoved):
         if not config.join.urls:
             # etcd exits with 0, after which systemd restarts a service that never became ready.
-            return report_failure(REMOVED, exit_code=0, is_permanent=True)
+            return report_failure(str(error), exit_code=0, is_permanent=True)
         details = {"data_dir": config.data_dir, "advice": REMOVAL_ADVICE}
     elif isinstance(error, WalCorrupt | WalNotFound | BackendCorrupt):
         details = {"advice": CORRUPTION_ADVICE}

@@ -12,8 +12,7 @@ Invariants:
 from collections.abc import Callable, Sequence
 from shlex import quote
 
-from petcd.base.data_faults import CRASHES_FILE, REPAIRS_FILE
-from petcd.base.reasons import WAITS_FOR_VOLUME
+from petcd.base.data_faults import CRASHES_FILE, REPAIRS_FILE, Fault
 from petcd.doctor import repairs
 from petcd.doctor.fallbacks import learners_to_promote
 from petcd.doctor.findings import Found
@@ -150,7 +149,7 @@ def _repair_peer_tls(member: Surveyed) -> list[Command]:
 
 def _start_exited_member(situation: Situation, found: Found) -> list[Step]:
     survey, each = situation.survey, found.member
-    repair = repairs.give_data_back(survey, each, survey.exit_notice(each).exit_error)
+    repair = repairs.give_data_back(survey, each, survey.exit_notice(each).exit_denied_dir)
     return on([each], LOG, *repair, START)
 
 
@@ -196,7 +195,7 @@ def _start_unlisted_members(situation: Situation, found: Found) -> list[Step]:
 
 def _mount_data_volume(situation: Situation, found: Found) -> list[Step]:
     each = found.member
-    if WAITS_FOR_VOLUME in each.state.reason:
+    if each.state.fault == Fault.AWAITS_VOLUME:
         return on([each], "mount -a")  # A restart would begin the wait again.
     if each.facts or situation.survey.is_stopped(each):
         return _remount([each])

@@ -6,7 +6,6 @@ from itertools import combinations, permutations
 
 from petcd.base.data_faults import Fault
 from petcd.base.go_text.units import SECOND, format_duration
-from petcd.base.reasons import DOES_NOT_RESPOND, NO_DONOR_RESPONDS, NO_PEER_RESPONDS, TIMED_OUT
 from petcd.doctor.copies import Copies, has_data
 from petcd.doctor.findings import (
     CODES,
@@ -318,10 +317,12 @@ def _check_donors(survey: Survey, running: list[Surveyed]) -> Results:
 
 def _cannot_reach(member: Surveyed, donor: Surveyed) -> bool:
     """A member that joins or repairs itself has no links, and reports only why it waits."""
-    reason = "" if member.state.member_id else member.state.reason
-    if reason.startswith(TIMED_OUT) or NO_PEER_RESPONDS in reason:
+    state = member.state
+    if state.member_id:
+        return False
+    if state.fault == Fault.NO_PEER:
         return donor.has_leader
-    return NO_DONOR_RESPONDS in reason or f"{donor.client_url} {DOES_NOT_RESPOND}" in reason
+    return state.fault == Fault.NO_DONOR or donor.client_url in state.silent_urls
 
 
 def _report_histories(copies: Copies) -> Results:

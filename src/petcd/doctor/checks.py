@@ -88,7 +88,7 @@ def _describe_peer(peer: Surveyed) -> str:
 def _is_named(member: Surveyed, condition: ConditionFacts) -> bool:
     """A member with another cluster's data calls its peers under an ID that is not listed."""
     ids = {member.id, member.state.member_id} - {0}
-    return condition.peer in ids or any(f"peer id {one:x}," in condition.detail for one in ids)
+    return condition.peer in ids
 
 
 def _check_settings(survey: Survey, _: Options) -> Results:

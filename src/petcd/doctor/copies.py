@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 from petcd.base.data_faults import Fault
 from petcd.core.cluster.lineage import Lineage
-from petcd.core.cluster.startup import SEPARATE_DATA
 from petcd.doctor.survey import Survey, Surveyed
 from petcd.wire.doctor import BackupHistory
 
@@ -65,8 +64,8 @@ class Copies:
         Data that contradicts its own leader is different: the majority may have lost those writes.
         """
         is_backed_up = any(has_writes(m) and self.own_backup(m) for m in self.holders)
-        error = self._survey.exit_notice(member).exit_error
-        return is_backed_up and not self.rivals and SEPARATE_DATA in error
+        case = self._survey.exit_notice(member).exit_case
+        return is_backed_up and not self.rivals and case == Fault.SEPARATE_DATA
 
     def own_backup(self, member: Surveyed) -> Backup | None:
         """Return the history in a member's backup directory that has the member's timeline."""

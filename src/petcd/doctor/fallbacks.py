@@ -11,7 +11,7 @@ Invariants:
 from collections.abc import Callable
 from shlex import quote
 
-from petcd.base.reasons import REMOVED, REPLACE
+from petcd.base.data_faults import Fault
 from petcd.client.failures import CertificateProblem, certificate_problems_in
 from petcd.doctor.findings import Found, names
 from petcd.doctor.recovery import Recovery
@@ -60,9 +60,7 @@ def _for_reported_loss(situation: Situation, found: Found) -> Fallback:
 
 
 def _for_exited_member(situation: Situation, found: Found) -> Fallback:
-    error = situation.survey.exit_notice(found.member).exit_error
-    needs_new_id = REMOVED in error or REPLACE in error
-    if not needs_new_id:
+    if situation.survey.exit_notice(found.member).exit_case != Fault.NEEDS_NEW_ID:
         return _install_again(situation, found)
     if situation.copies.is_best_served and situation.survey.is_down(found.member):
         return Recovery(situation).replace(found.about)

@@ -17,7 +17,7 @@ that applies decides:
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from petcd.base.data_faults import Fault, fault_in
+from petcd.base.data_faults import Fault
 from petcd.doctor.copies import EMPTY_REVISION, Backup, Copies, has_writes
 from petcd.doctor.survey import Survey, Surveyed
 
@@ -40,7 +40,7 @@ def choose_rebuild(survey: Survey, copies: Copies) -> Rebuild | None:
     """Return the most recent copy, or None if a rebuild is unsafe or unnecessary."""
     if not _are_all_copies_known(survey, copies) or not _are_histories_comparable(copies):
         return None
-    corrupt = [each for each in survey.members if fault_in(each.state.reason) == Fault.CORRUPT]
+    corrupt = [each for each in survey.members if each.fault == Fault.CORRUPT]
     # In the next two cases, the log is unknown. `petcd recover` reads it, and compares the backup.
     if copies.unread:
         return _from_member(copies.unread[0], corrupt)
@@ -90,8 +90,10 @@ def _count_silent(survey: Survey) -> int:
 
 
 def _has_described_data(member: Surveyed) -> bool:
-    """etcd reports neither its settings nor its data."""
-    return bool(member.state.settings) and member.state.phase != "loading"
+    """etcd reports neither its settings nor its data. A reason without a fault could be any."""
+    state = member.state
+    is_unexplained = state.reason and not (state.fault or state.runs_raft)
+    return bool(state.settings) and state.phase != "loading" and not is_unexplained
 
 
 def _are_histories_comparable(copies: Copies) -> bool:

@@ -4,8 +4,8 @@
 harmless if the cause has ended meanwhile.
 """
 
-import errno
 import os
+from pathlib import PurePath
 from shlex import quote
 from urllib.parse import urlsplit
 
@@ -16,19 +16,18 @@ from petcd.doctor.survey import Survey, Surveyed
 
 LEAKED_CONNECTIONS_MIN = 30
 """A process with fewer connections to one member is never stopped."""
-_DENIED = os.strerror(errno.EACCES)
 _DISABLE = Command("systemctl disable --now etcd  # keeps the data")
 
 
-def give_data_back(survey: Survey, member: Surveyed, error: str) -> list[str]:
-    """Return the command for an installed member that `error` denies its own data directory.
+def give_data_back(survey: Survey, member: Surveyed, denied_path: str) -> list[str]:
+    """Return the command for an installed member whose data directory has `denied_path`.
 
-    A member that has exited reports no settings, but its error names its directory.
+    A member that has exited reports no settings, so a peer's settings show where its data is.
     """
     known = filter(None, (each.settings.get("data-dir") for each in survey.members))
     like_peers = [os.path.join(os.path.dirname(path), f"{member.name}.etcd") for path in known]
     for path in filter(None, (member.settings.get("data-dir"), *like_peers)):
-        if survey.is_installed and _DENIED in error and path in error:
+        if survey.is_installed and PurePath(denied_path).is_relative_to(path):
             return [f"chown -R etcd: {quote(path)} && chmod -R u+rwX {quote(path)}"]
     return []
 
@@ -40,14 +39,15 @@ def repair_file(situation: Situation, found: Found) -> list[Step]:
     config_file = each.settings.get("config-file", "")
     if survey.is_installed and path and os.path.dirname(path) == os.path.dirname(config_file):
         return [*steps, Step(APPLY)]
-    return steps + on([each], *give_data_back(survey, each, " ".join(found.details)))
+    is_denied = any(one.is_denied and one.path == path for one in each.known.conditions)
+    return steps + on([each], *give_data_back(survey, each, path if is_denied else ""))
 
 
 def repair_backup_directory(situation: Situation, found: Found, member: Surveyed) -> list[str]:
     """Return the commands for a backup directory that is missing or not writable."""
     path = member.settings.get("backup-dir")
-    failures = (one.detail for one in member.known.conditions if one.code == "backup_failing")
-    if path and situation.survey.is_installed and any(_DENIED in text for text in failures):
+    failures = (one for one in member.known.conditions if one.code == "backup_failing")
+    if path and situation.survey.is_installed and any(one.is_denied for one in failures):
         return [f"chown -R etcd: {quote(path)} && chmod -R u+rwX {quote(path)}"]
     return ["mount -a"] if found.code == "backup_unavailable" else []
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from itertools import combinations, permutations
 from typing import NamedTuple, Protocol
 
-from petcd.base.data_faults import fault_in
+from petcd.base.data_faults import Fault
 from petcd.client.failures import CertificateProblem, Failure, certificate_problems_in, failure_in
 from petcd.doctor.quorum import has_connected_majority
 from petcd.wire.cluster import Member
@@ -170,6 +170,12 @@ class Surveyed:
     def is_waiting(self) -> bool:
         """Whether the member responds, but does not serve clients yet."""
         return self.state.phase not in ("", "ready")
+
+    @property
+    def fault(self) -> str:
+        """The kind of the `Fault` because of which the member waits, or ""."""
+        kind = Fault(self.state.fault).kind if self.state.fault in Fault else Fault.OTHER
+        return "" if kind is Fault.OTHER else str(kind)
 
     @property
     def runs_raft(self) -> bool:
@@ -366,7 +372,7 @@ class Survey:
     def fault(self, member: Surveyed) -> str:
         """Return the `Fault` because of which a member waits or has exited, or ""."""
         if member.facts is not None:
-            return fault_in(member.state.reason) or member.state.set_aside_for
+            return member.fault or member.state.set_aside_for
         return "" if member.relayed else self.exit_notice(member).exit_fault
 
     def exit_notice(self, member: Surveyed) -> PeerFacts:

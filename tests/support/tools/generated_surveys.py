@@ -4,9 +4,7 @@ from itertools import permutations
 from random import Random
 from typing import NamedTuple
 
-from petcd.base import reasons
 from petcd.base.data_faults import Fault
-from petcd.core.cluster.startup import SEPARATE_DATA
 from petcd.doctor.findings import Options
 from petcd.doctor.survey import KeyHash, Probe, Survey, Surveyed
 from petcd.server.observability.conditions import CONDITIONS
@@ -24,11 +22,11 @@ from tests.support.tools.doctor_surveys import (
 
 _VOTING = ("serving", "hidden", "rejecting")  # Only its peers reach a hidden member.
 _NOT_VOTING = ("stopped", "stopped", "frozen", "empty", "cut off", "rival", "never started")
-_REASONS = (
-    *("", reasons.IS_CORRUPT, reasons.OUTDATED_COPY, reasons.WAITS_FOR_VOLUME),
-    *(reasons.NO_DONOR_RESPONDS, reasons.NO_PEER_RESPONDS, reasons.ANOTHER_HISTORY),
+_WAITS = (
+    *(Fault.OTHER, Fault.CORRUPT, Fault.OUTDATED, Fault.AWAITS_VOLUME),
+    *(Fault.NO_DONOR, Fault.NO_PEER, Fault.OTHER_HISTORY),
 )
-_EXIT_ERRORS = ("", "bind: address already in use", reasons.REMOVED, reasons.REPLACE, SEPARATE_DATA)
+_EXIT_ERRORS = ("", "bind: address already in use")
 _FLAGS = (
     *("config-file", "join", "join-user", "wal-dir", "backup-dir", "backup-key-file", "discovery"),
     *("cert-file", "trusted-ca-file", "peer-cert-file", "peer-trusted-ca-file", "peer-auto-tls"),
@@ -118,7 +116,7 @@ class _Cluster:
             each.error = self.pick(("x509: has expired", "remote error: tls: bad certificate"))
         elif kind == "empty":
             each = empty(n, self.pick(("bootstrapping", "waiting", "loading")))
-            each.state.reason = self.pick(_REASONS)
+            each.state.fault = each.state.reason = str(self.pick(_WAITS))
         elif kind == "never started":
             each.member.name, each.member.clientURLs = "", []
         return each
@@ -188,5 +186,6 @@ class _Cluster:
             link.error = self.pick(("", "i/o timeout"))
             link.last_stop = self.pick(("", d.CRASHED, d.SHUT_DOWN))
             if self.random.random() < 0.3:
-                link.exit_fault = str(self.pick(list(Fault)))
+                fault = self.pick(list(Fault))
+                link.exit_fault, link.exit_case = str(fault.kind), str(fault)
                 link.exit_error = self.pick(_EXIT_ERRORS)

@@ -24,7 +24,7 @@ from tests.support.tools.doctor_surveys import (
 
 def test_a_member_that_waits_for_its_volume_is_not_restarted() -> None:
     waiting = empty(3)
-    waiting.state.reason = "this member waits 60s for its volume before it takes a new ID"
+    waiting.state.fault = "awaits_volume"
     first = incidents(up(1), up(2), waiting)[0]
     assert first.code == "member_data_missing"
     assert [step.command for step in first.commands] == ["mount -a"]

@@ -75,7 +75,7 @@ def test_a_wrong_peer_key_is_named_also_if_the_other_side_is_silent() -> None:
 
 def test_a_repair_that_cannot_reach_a_running_member_is_a_second_incident() -> None:
     corrupt = empty(1, "waiting")
-    corrupt.state.reason = "the database is corrupt; no other member of this cluster responds"
+    corrupt.state.fault = "no_donor"
     assert "member_cannot_copy" in outline(incidents(corrupt, up(2), up(3)))
     assert "member_cannot_copy" not in outline(incidents(corrupt, down(2), down(3)))
 
@@ -278,8 +278,11 @@ def test_a_caller_from_another_cluster_is_traced_to_the_member_that_lost_its_dat
     witness, stranger = up(1), empty(3)
     stranger.state.member_id = 0xAB
     for caller, incidents_count in ("ab", 1), ("abc", 2):
-        detail = f"cluster ID mismatch, remote peer id {caller}, remote peer cluster id 9"
-        witness.facts.conditions = [d.ConditionFacts(code="foreign_peer", detail=detail)]
+        witness.facts.conditions = [
+            d.ConditionFacts(
+                code="foreign_peer", detail="cluster ID mismatch", peer=int(caller, 16)
+            )
+        ]
         found = [each for each in incidents(witness, up(2), stranger) if each.kind == "incident"]
         assert len(found) == incidents_count and "ID mismatch" in found[-1].problem
 

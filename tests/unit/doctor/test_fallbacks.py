@@ -2,6 +2,7 @@
 
 import pytest
 
+from petcd.base.data_faults import fault_of
 from petcd.doctor import pages
 from petcd.doctor.survey import Surveyed
 from petcd.storage.errors import WalSnapshotNotFound
@@ -24,8 +25,11 @@ def test_data_is_replaced_only_after_a_report_or_a_check_of_its_fault() -> None:
     steps = incidents(witness := up(1), up(2), down(3))[0].fallback
     assert "verify --expect-lost" in steps[1].command and hosts(steps[2:], "set-aside") == ["m3"]
     notice = witness.state.peers[2]
-    for error, replaced in (WalSnapshotNotFound("/wal", 3, 1), ["m3"]), ("address in use", []):
-        notice.exit_fault, notice.exit_error = "other", str(error)
+    for error, replaced in (
+        (WalSnapshotNotFound("/wal", 3, 1), ["m3"]),
+        (OSError("address in use"), []),
+    ):
+        notice.exit_fault, notice.exit_case = "other", fault_of(error)
         assert hosts(incidents(witness, up(2), down(3))[0].fallback, "set-aside") == replaced
 
 
@@ -107,7 +111,7 @@ def test_a_separately_restored_member_is_replaced_only_without_a_doubt(doubt: st
     restored, notice = down(3), serving[0].state.peers[2]
     notice.exit_fault = "other_history"
     if doubt != "contradicted":
-        notice.exit_error = "the data was bootstrapped or restored separately"
+        notice.exit_case = "separate_data"
     if doubt != "no backup":
         with_backup(serving[0], revision)
     if doubt == "never ran":
@@ -161,3 +165,11 @@ def test_an_empty_cluster_does_not_displace_the_backup() -> None:
     found = incidents(with_backup(up(1, revision=1, timeline=NEW), 50, "ambiguous"))
     assert [each.code for each in found] == ["backup_other_history", "backup_not_restorable"]
     assert hosts(found[0].fallback, "restore .*--timeline=a") and not found[1].fallback
+
+
+@pytest.mark.parametrize(("fault", "rebuilds"), [("other", True), ("", False)])
+def test_no_rebuild_ignores_a_member_that_waits_for_an_unknown_reason(fault, rebuilds) -> None:
+    waiting = empty(2)
+    waiting.state.reason, waiting.state.fault = "in the words of petcd 0.7.0", fault
+    found = incidents(empty(1), waiting, up(3, leader=0))
+    assert any(hosts(each.fallback, "petcd recover") for each in found) == rebuilds

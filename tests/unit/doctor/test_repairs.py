@@ -45,16 +45,11 @@ def test_a_leaking_client_is_stopped_only_by_the_fallback() -> None:
 
 
 @pytest.mark.parametrize(
-    ("error", "expected"),
-    [
-        ("/data/m3.etcd/member: Permission denied", ["m3"]),
-        ("/etc/etcd/m3/peer.pem: Permission denied", []),
-        ("/data/m3.etcd/member: Read-only file system", []),
-    ],
+    ("denied", "expected"), [("/data/m3.etcd", ["m3"]), ("/etc", []), ("", [])]
 )
-def test_a_member_gets_back_only_the_data_that_it_was_denied(error: str, expected) -> None:
+def test_a_member_gets_back_only_the_data_that_it_was_denied(denied: str, expected) -> None:
     witness, other = installed(up(1), up(2))
-    witness.state.peers[2].exit_fault, witness.state.peers[2].exit_error = "other", error
+    witness.state.peers[2].exit_fault, witness.state.peers[2].exit_denied_dir = "other", denied
     found = incidents(witness, other, down(3))[0]
     assert found.code == "member_exited"
     assert hosts(found.commands, "chown -R etcd: /data/m3.etcd ") == expected

@@ -27,7 +27,6 @@ from petcd.core.cluster.lineage import NO_LINEAGE, Lineage
 from petcd.core.cluster.membership import MemberInfo
 from petcd.core.cluster.quorum_check import quorum, voters_of
 from petcd.core.cluster.startup import (
-    SEPARATE_DATA,
     Action,
     Candidate,
     Decision,
@@ -462,7 +461,8 @@ def _foreign_leader_lists_it(local: Local, survey: Survey) -> str:
         return ""
     return (
         "the data directory has another history than the cluster at the --join URLs, which lists "
-        f"this member's peer URL: {SEPARATE_DATA}. Move the data directory away to join that "
+        "this member's peer URL: the data was bootstrapped or restored separately. "
+        "Move the data directory away to join that "
         "cluster, or stop that cluster to keep this data"
     )
 

@@ -14,13 +14,11 @@ from enum import StrEnum
 from typing import NamedTuple
 
 from petcd.base.data_faults import Fault
-from petcd.base.reasons import DOES_NOT_RESPOND
 from petcd.core.cluster.ids import format_id
 from petcd.core.cluster.join_rules import Applicant, is_joining
 from petcd.core.cluster.membership import MemberInfo, Membership
 
 # The reason for an exit, which reaches `petcd doctor` through the member's peers.
-SEPARATE_DATA = "the data was bootstrapped or restored separately"
 
 
 class Action(StrEnum):
@@ -180,7 +178,7 @@ def decide_bootstrap(own: Candidate, expected: int, responses: Responses) -> Dec
 
 def _not_offered(response: Report | Silence) -> str:
     if isinstance(response, Silence):
-        return f"{DOES_NOT_RESPOND} ({response.why})"
+        return f"does not respond ({response.why})"
     if response.cluster_id:
         return f"has data of the cluster {format_id(response.cluster_id)}, and is not ready"
     if not response.is_empty:

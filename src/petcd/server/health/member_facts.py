@@ -129,9 +129,15 @@ def withhold_names(facts: MemberFacts, addresses: Sequence[str] = ()) -> None:
     for setting in facts.state.settings if facts.state else ():
         setting.value = ""
     for peer in facts.state.peers if facts.state else ():
-        peer.name, peer.peer_urls = "", []
+        peer.name, peer.peer_urls, peer.exit_denied_dir = "", [], ""
         peer.error, peer.exit_error = system_error_in(peer.error), system_error_in(peer.exit_error)
-        peer.client_urls = [url for url in peer.client_urls if url.partition("://")[2] in addresses]
+        peer.client_urls = _at(addresses, peer.client_urls)
+    if facts.state:
+        facts.state.silent_urls = _at(addresses, facts.state.silent_urls)
+
+
+def _at(addresses: Sequence[str], urls: list[str]) -> list[str]:
+    return [url for url in urls if url.partition("://")[2] in addresses]
 
 
 class Running(NamedTuple):
@@ -336,7 +342,9 @@ def _peer(info: MemberInfo, running: Running | None) -> PeerFacts:
         peer.last_stop = network.last_stop(info.id)
         error, peer.has_tls_error = network.probe_error(info.id)
         peer.error = shareable(error)
-        peer.exit_fault, peer.exit_error, *_ = running.notices.by_id.get(info.id, Notice())
+        notice = running.notices.by_id.get(info.id, Notice())
+        peer.exit_fault, peer.exit_case = notice.fault, notice.case
+        peer.exit_denied_dir, peer.exit_error = notice.denied_dir, notice.error
     return peer
 
 

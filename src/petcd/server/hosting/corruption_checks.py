@@ -3,7 +3,7 @@
 import asyncio
 from contextlib import AsyncExitStack
 
-from petcd.base.reasons import IS_CORRUPT
+from petcd.base.data_faults import Fault
 from petcd.server.config.settings import ServerConfig
 from petcd.server.engine import Engine
 from petcd.server.integrity.compaction_check import CompactionCheck
@@ -21,8 +21,9 @@ async def check_before_serving(
     is_sound = await check.is_sound() if is_named_by_alarm(opened.member) else None
     if is_sound is False:
         why = f"; not repaired: {opened.unrepaired}" if opened.unrepaired else ""
-        text = f"the database {IS_CORRUPT}: its hash differs from the majority's{why}"
-        raise DataUnusable(text, is_permanent=False)  # Each start attempts a repair.
+        text = f"the database is corrupt: its hash differs from the majority's{why}"
+        # Each start attempts a repair.
+        raise DataUnusable(text, is_permanent=False, fault=Fault.CORRUPT)
     if is_sound is None and config.initial_corrupt_check:
         await check.before_serving()
 

@@ -436,7 +436,9 @@ class Conditions:
             source=shareable(str(fields.get("source", ""))) if "source" in condition.shows else "",
         )
         with suppress(ValueError):
-            facts.peer = int(subject, 16) if condition.peer else 0
+            names_peer = condition.peer or "remote_peer_id" in condition.shows
+            facts.peer = int(subject or str(fields.get("remote_peer_id")), 16) if names_peer else 0
+        facts.is_denied = system_error_in(facts.detail) == os.strerror(errno.EACCES)
         count = 1 + (before.occurrences if before and before.until_s > now_s else 0)
         self._active[message, subject] = _Active(facts, count, now_s, now_s + condition.lasts_s)
 

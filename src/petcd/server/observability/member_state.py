@@ -49,12 +49,14 @@ class MemberState:
     Attributes:
         member: Set once the data is loaded.
         fault: Why the current step has not finished.
+        silent_urls: The --join URLs that have not responded to this member's bootstrap.
         repaired: The `Fault` because of which this start has replaced the member's data, or "".
     """
 
     def __init__(self) -> None:
         self.member: Member | None = None
         self.fault = Fault.OTHER
+        self.silent_urls: list[str] = []
         self.repaired = ""
         self.is_empty = False
         self.candidate: Candidate | None = None
@@ -104,12 +106,17 @@ class MemberState:
         reason = self.reason().encode(errors="replace").decode()
         if (member := self.member) is None:
             return StateFacts(
-                phase=str(self._phase), reason=reason, set_aside_for=str(self.repaired)
+                phase=str(self._phase),
+                reason=reason,
+                fault=str(self.fault),
+                set_aside_for=str(self.repaired),
+                silent_urls=[*self.silent_urls] if self._phase is Phase.BOOTSTRAPPING else [],
             )
         log = member.log
         return StateFacts(
             phase=str(self._phase),
             reason=reason,
+            fault=str(self.fault),
             set_aside_for="" if self._network else str(self.repaired),
             member_id=member.id,
             cluster_id=member.membership.cluster_id,

@@ -24,7 +24,6 @@ from tempfile import TemporaryDirectory
 from typing import cast
 
 from petcd.base.buckets import Buckets
-from petcd.base.reasons import REPLACE
 from petcd.core.member import Member
 from petcd.core.member.apply import UnreadableEntry
 from petcd.core.member.meta import load_applied
@@ -78,7 +77,8 @@ def read_log(database: Database, wal_dir: str) -> tuple[tuple[int, int], Replay]
     if (last_index := start[0] + len(replay.entries)) < applied:
         raise DataUnusable(
             f"the database has applied index {applied}, but the WAL in {wal_dir} ends at index "
-            f"{last_index}; check --wal-dir, and if it is correct, {REPLACE}"
+            f"{last_index}; check --wal-dir, and if it is correct, "
+            "replace the member with `etcdctl member replace`"
         )
     staged = os.path.join(os.path.dirname(database.path), STAGED)
     if any(each.index > applied for each in replay.snapshots) and os.path.exists(staged):

@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 from glob import escape, glob
 from itertools import filterfalse
+from pathlib import Path
 
 from petcd.base.go_text.redaction import redact_key_path
 from petcd.server.config.flag_texts import ConfigError
@@ -196,25 +197,40 @@ def _unreadable(flag: str, path: str, shown: str) -> str:
     return ""
 
 
-def _access_problems(config: ServerConfig) -> Iterator[tuple[str, str]]:
-    """Yield the first file or directory of each kind that the member could not write."""
+def is_data_denied(config: ServerConfig) -> bool:
+    """Return whether file permissions keep this process from its data directory. Blocks."""
+    inside = (path for path in _data_paths(config) if Path(path).is_relative_to(config.data_dir))
+    return any(_access_error(path, reads=True) == errno.EACCES for path in inside)
+
+
+def _data_paths(config: ServerConfig) -> list[str]:
     member = os.path.join(config.data_dir, "member")
     wal = config.wal_dir or os.path.join(member, "wal")
-    data = [config.data_dir, member, f"{member}/snap", f"{member}/snap/db", wal]
+    paths = [config.data_dir, member, f"{member}/snap", f"{member}/snap/db", wal]
+    return paths + glob(escape(wal) + "/*.wal")
+
+
+def _access_error(path: str, *, reads: bool) -> int:
+    """Return the error number with which a write to an existing path would fail, or 0."""
+    mode = os.W_OK | os.X_OK * os.path.isdir(path) | os.R_OK * reads
+    if os.access(path, mode) or not os.path.exists(path):
+        return 0
+    return errno.EROFS if os.statvfs(path).f_flag & os.ST_RDONLY else errno.EACCES
+
+
+def _access_problems(config: ServerConfig) -> Iterator[tuple[str, str]]:
+    """Yield the first file or directory of each kind that the member could not write."""
     logs = [path for path in (config.audit_log, *config.log_outputs) if path not in ("", *STREAMS)]
     logs = [path for path in logs if not path.startswith(_STREAMS)]
-    groups = [data + glob(escape(wal) + "/*.wal")]
+    groups = [_data_paths(config)]
     groups += [[p if os.path.exists(p) else os.path.dirname(os.path.abspath(p))] for p in logs]
     for (path,) in groups[1:]:
         if not os.path.exists(path) and not config.log_rotation:  # Rotation creates directories.
             yield path, f"open {path}: {os.strerror(errno.ENOENT)}"
     for paths in groups:
         for path in paths:
-            mode = os.W_OK | os.X_OK * os.path.isdir(path) | os.R_OK * (paths is groups[0])
-            if not os.access(path, mode) and os.path.exists(path):
-                is_read_only = os.statvfs(path).f_flag & os.ST_RDONLY
-                reason = os.strerror(errno.EROFS if is_read_only else errno.EACCES)
-                yield path, f"write {os.path.abspath(path)}: {reason}"
+            if code := _access_error(path, reads=paths is groups[0]):
+                yield path, f"write {os.path.abspath(path)}: {os.strerror(code)}"
                 break
 
 

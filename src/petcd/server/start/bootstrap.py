@@ -15,7 +15,7 @@ import struct
 from collections.abc import Callable
 from contextlib import ExitStack
 
-from petcd.base.reasons import NO_WAL
+from petcd.base.data_faults import Fault
 from petcd.core.cluster import format_id
 from petcd.core.member.meta import load_applied
 from petcd.server.config.flag_values import AUTO
@@ -71,10 +71,11 @@ def _empty_backend(data_dir: DataDir) -> LmdbBackend:
     if applied_index:
         backend.close()
         raise DataUnusable(
-            f"found the database {data_dir.db_path} (applied index {applied_index}) {NO_WAL} "
+            f"found the database {data_dir.db_path} (applied index {applied_index}) but no WAL in "
             f"{data_dir.wal_path}; start with the --wal-dir that this member used before, or "
             "replace the member with `etcdctl member replace` if its WAL is lost",
             is_permanent=False,  # The WAL's volume may still be mounted.
+            fault=Fault.MISSING,
         )
     return backend
 

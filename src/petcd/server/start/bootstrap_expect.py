@@ -10,7 +10,7 @@ import secrets
 from dataclasses import replace
 
 from petcd.core.cluster.identity import Data, decide
-from petcd.core.cluster.startup import Action, Candidate, bootstrap_token, nonces_seen
+from petcd.core.cluster.startup import Action, Candidate, Silence, bootstrap_token, nonces_seen
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
 from petcd.server.observability.member_state import MemberState, Phase
@@ -50,6 +50,7 @@ async def agree_on_members(
         if (decision := decide(local, found)).action is not Action.WAIT:
             break
         state.sees = nonces_seen(local.expected, found.responses)
+        state.silent_urls = [url for url, r in found.responses.items() if isinstance(r, Silence)]
         await waiting.pause(decision.reason)
     state.is_empty = False
     if decision.initial:

@@ -262,7 +262,7 @@ class DataOnDisk:
         state.enter(Phase.JOINING)
         self._log.info("joining a cluster", urls=list(config.join.urls))
         async with join_link(config, peers) as link:
-            joining = Joining(config, link, self._log, lambda why: state.enter(Phase.JOINING, why))
+            joining = Joining(config, link, self._log, partial(state.enter, Phase.JOINING))
             return await joining.add(read_record(data_dir).joining, save, volume_wait_s)
 
     def _open_directory(self, lock: DirectoryLock) -> DataDir:

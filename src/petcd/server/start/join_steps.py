@@ -29,7 +29,7 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from typing import Protocol
 
-from petcd.base.reasons import NO_PEER_RESPONDS, TIMED_OUT, WAITS_FOR_VOLUME
+from petcd.base.data_faults import Fault, fault_of
 from petcd.client import errors, methods
 from petcd.client.aio.channel import Channel
 from petcd.client.aio.credentials import Credentials
@@ -37,6 +37,7 @@ from petcd.client.aio.io import Io
 from petcd.client.dialing import STAGGER_S
 from petcd.client.endpoint import AddressError, parse_endpoint
 from petcd.client.errors import ClientError, Unavailable
+from petcd.client.failures import Failure, failure_in
 from petcd.client.tls import TlsError
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.join_rules import RETIRED, Applicant, is_meant_to_vote
@@ -76,7 +77,7 @@ VERSIONS_TIMEOUT_S = 2.0
 _URLS_IN_USE = "etcdserver: Peer URLs already exists"
 _UNHEALTHY = "etcdserver: unhealthy cluster"
 _NOT_READY = "etcdserver: can only promote a learner member which is in sync with leader"
-_DENIED = (errors.PERMISSION_DENIED, errors.USER_EMPTY, "etcdserver: user name not found")
+_DENIED = (Failure.PERMISSION_DENIED, Failure.NO_USER, Failure.WRONG_PASSWORD)
 
 
 class Link(Protocol):
@@ -107,6 +108,18 @@ class _NotYet(Exception):
     """The next step is not possible yet. The message says why."""
 
 
+class _AwaitsVolume(_NotYet):
+    """The member's data may still be mounted."""
+
+    fault = Fault.AWAITS_VOLUME
+
+
+class _NoPeer(Unavailable):
+    """No member responds at its peer URL."""
+
+    fault = Fault.NO_PEER
+
+
 class Joining:
     """Adds this member to a cluster, and later requests its promotion.
 
@@ -119,7 +132,7 @@ class Joining:
         config: ServerConfig,
         link: Link,
         log: LogLines,
-        on_wait: Callable[[str], None] = lambda reason: None,
+        on_wait: Callable[[str, Fault], None] = lambda reason, fault: None,
     ) -> None:
         """`on_wait` receives the reason for each pause."""
         self._on_wait = on_wait
@@ -159,9 +172,9 @@ class Joining:
                     return self._added(old.id, cluster_id, members)
                 is_early = self._link.now_s() < replace_at_s
                 if is_early and old is not None and old.is_started and not old.is_learner:
-                    raise _NotYet(
+                    raise _AwaitsVolume(
                         f"the data of the member {format_id(old.id)} is missing, so this member "
-                        f"waits {volume_wait_s:g}s {WAITS_FOR_VOLUME} before it takes a new ID"
+                        f"waits {volume_wait_s:g}s for its volume before it takes a new ID"
                     )
                 return await self._request(old, record, members)
             except (ClientError, _NotYet) as obstacle:
@@ -253,7 +266,7 @@ class Joining:
     async def _wait(self, message: str, obstacle: Exception) -> None:
         """Log the obstacle and pause. Raises ConfigError if the obstacle is permanent."""
         reason = explain(obstacle) if isinstance(obstacle, ClientError) else str(obstacle)
-        self._on_wait(reason)
+        self._on_wait(reason, Fault.NO_PEER if _is_unanswered(obstacle) else fault_of(obstacle))
         now_s = self._link.now_s()
         if reason != self._reported[0] or now_s - self._reported[1] >= REPORT_S:
             self._reported = (reason, now_s)
@@ -307,7 +320,8 @@ def has_never_run(member: MemberInfo, record: JoinRecord) -> bool:
 
 def explain(error: ClientError) -> str:
     """Return why a request failed. Raises ConfigError if the configuration is the cause."""
-    if error.message in _DENIED or "authentication failed" in error.message:
+    # The operating system denies a connection with the same words as a member.
+    if failure_in(error.message) in _DENIED and not isinstance(error, errors.TRANSIENT):
         raise ConfigError(
             f"cannot join the cluster: {error.message}. Authentication is enabled, so --join needs "
             "a user with the root role: set --join-user and --join-password-file, or pass that "
@@ -327,9 +341,13 @@ def explain(error: ClientError) -> str:
         return f"{_UNHEALTHY}: enough members must have been connected for five seconds"
     if error.message == _NOT_READY:
         return f"{_NOT_READY}; if this lasts, `petcd doctor` shows what the leader is waiting for"
-    if isinstance(error, errors.DeadlineExceeded) and not errors.timeout_cause(error):
-        return f"{TIMED_OUT}: no cluster with a quorum responds at the --join URLs"
+    if _is_unanswered(error):
+        return "timed out: no cluster with a quorum responds at the --join URLs"
     return error.explain()
+
+
+def _is_unanswered(error: Exception) -> bool:
+    return isinstance(error, errors.DeadlineExceeded) and not errors.timeout_cause(error)
 
 
 def _not_a_member(why: str) -> str:
@@ -379,8 +397,8 @@ class JoinLink:
         known = [versions for versions in found.values() if versions is not None]
         if not known:
             urls = ",".join(url for member in started for url in member.peer_urls)
-            raise Unavailable(
-                f"{NO_PEER_RESPONDS} ({urls}); check the network and this "
+            raise _NoPeer(
+                f"no member responds at its peer URL ({urls}); check the network and this "
                 "member's --peer-cert-file and --peer-trusted-ca-file"
             )
         if all(versions.cluster == "not_decided" for versions in known):

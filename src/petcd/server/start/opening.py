@@ -13,7 +13,6 @@ from typing import Protocol
 
 from petcd.base.data_faults import Fault
 from petcd.base.frozen import Frozen
-from petcd.base.reasons import REPLACE
 from petcd.core.auth import AuthStore
 from petcd.core.cluster import MemberInfo, Membership
 from petcd.core.lease import Lessor, ttl_s_min
@@ -187,7 +186,8 @@ class Opening:
             raise DataUnusable(
                 f"the database is ahead of the WAL (index {applied_index} > {last_index}): the WAL "
                 "has lost entries or belongs to other data; check --wal-dir, and if it is correct, "
-                f"{REPLACE}"
+                f"replace the member with `etcdctl member replace`",
+                fault=Fault.NEEDS_NEW_ID,
             )
         conf_state = load_conf_state(backend)
         identity = Metadata.decode(replay.metadata)

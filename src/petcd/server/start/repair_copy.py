@@ -12,6 +12,7 @@ from datetime import UTC, datetime
 from glob import escape, glob
 from typing import NamedTuple
 
+from petcd.base.data_faults import Fault
 from petcd.core.member.alarms import AlarmStore
 from petcd.core.member.meta import load_applied, load_conf_state, save_wal_start
 from petcd.core.member.timeline import Timeline
@@ -38,6 +39,8 @@ _OTHER_TIMELINE = "it belongs to another timeline"
 
 class RepairFailed(Exception):
     """The database was not repaired. The message says why."""
+
+    fault = Fault.CORRUPT
 
 
 class IntactWal(NamedTuple):

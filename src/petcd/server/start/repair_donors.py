@@ -7,7 +7,7 @@ timeline neither becomes a donor nor counts in a comparison. `repair` explains t
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from petcd.base.reasons import NO_DONOR_RESPONDS
+from petcd.base.data_faults import Fault
 from petcd.core.cluster import MemberInfo
 from petcd.server.peers.rafthttp.remote_requests import (
     MEMBERS_TIMEOUT_S,
@@ -20,6 +20,12 @@ from petcd.server.start.survey import all_lists
 # The timeout for getting a peer's key-value hash. It is long because hashing a history of millions
 # of revisions takes several seconds.
 HASH_TIMEOUT_S: Final = 60.0
+
+
+class NoDonor(RepairFailed):
+    """No other member of this cluster responds."""
+
+    fault = Fault.NO_DONOR
 
 
 class Donors(NamedTuple):
@@ -53,7 +59,7 @@ async def find_donors(cluster: ClusterMembers, urls: Iterable[str], own_id: int)
     newest = {member_id: each for member_id, each in found.items() if each is not None}
     peers = [peer for peer in peers if peer.info.id in newest]
     if not peers:
-        raise RepairFailed("; ".join([NO_DONOR_RESPONDS, *problems]))
+        raise NoDonor("; ".join(["no other member of this cluster responds", *problems]))
     peers.sort(key=lambda peer: -newest[peer.info.id].revision)
     members, do_differ = [peer.info for peer in peers], False
     for peer in peers:

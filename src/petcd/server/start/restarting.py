@@ -12,7 +12,6 @@ from dataclasses import replace
 
 from petcd.base.data_faults import Fault, fault_of
 from petcd.base.frozen import Frozen
-from petcd.base.reasons import CORRUPT_DATABASE, IS_CORRUPT
 from petcd.core.cluster import format_id
 from petcd.core.cluster.identity import Data
 from petcd.core.cluster.startup import Standing
@@ -132,13 +131,13 @@ class Restart(Frozen):
         state, log = self.state, self.log
         repair = Repair(self.config, self.data_dir, self.peers, alarm)
 
-        def report(why: str) -> None:
-            reason = f"the database {IS_CORRUPT}; not repaired: {why}"
+        def report(why: RepairFailed) -> None:
+            reason = f"the database is corrupt; not repaired: {why}"
             if reason != state.reason():
                 log.error("waiting to repair the corrupt database", damage=damage, error=reason)
-            state.enter(Phase.WAITING, reason)
+            state.enter(Phase.WAITING, reason, fault_of(why))
 
-        state.enter(Phase.LOADING, f"repairing {CORRUPT_DATABASE}")
+        state.enter(Phase.LOADING, "repairing the corrupt database", Fault.CORRUPT)
         repaired = await repair.run(self.listen, report)
         state.repaired = Fault.CORRUPT
         state.enter(Phase.LOADING)

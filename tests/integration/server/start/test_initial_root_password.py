@@ -162,7 +162,7 @@ def test_an_existing_cluster_is_never_changed_and_an_open_one_is_reported(
 def test_a_backup_command_does_not_inherit_the_password(monkeypatch, name):
     monkeypatch.setenv(name, PASSWORD)
     failure = run_command(["printenv", name], timeout_s=TIMEOUT_S, cancelled=threading.Event())
-    assert failure and "cannot run" not in failure
+    assert failure and failure.exit_code == 1
 
 
 def test_a_production_server_takes_the_flag_and_a_test_server_takes_users(machines, tmp_path):

@@ -86,7 +86,8 @@ def test_a_learner_that_lags_by_one_election_timeout_requests_its_promotion():
     link, reasons = AsyncMock(now_s=Mock(side_effect=[0, 1, 1])), []
     link.call.side_effect = FailedPrecondition(not_ready)
     learner = AsyncMock(id=1, is_learner=lambda: not link.pause.called)
-    assert not asyncio.run(join_steps.Joining(NEW, link, Mock(), reasons.append).promote(learner))
+    joining = join_steps.Joining(NEW, link, Mock(), lambda why, fault: reasons.append(why))
+    assert not asyncio.run(joining.promote(learner))
     assert len(reasons) == 1 and "petcd doctor" in reasons[0]
 
 

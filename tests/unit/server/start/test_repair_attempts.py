@@ -43,7 +43,9 @@ class Attempts:
     def run(self, alarm=None, **settings):
         async def scenario():
             started = Repair(config_of(**settings), self.data_dir, None, alarm)
-            repaired = await asyncio.wait_for(started.run(nullcontext, self.waits.append), 30)
+            repaired = await asyncio.wait_for(
+                started.run(nullcontext, lambda why: self.waits.append(str(why))), 30
+            )
             self.donor_id, self.took_s = repaired.donor_id, asyncio.get_running_loop().time()
 
         run_skipping(scenario())
