@@ -130,8 +130,9 @@ class DirectoryLock:
             if not _lock(self._member_fd, path):
                 self._unlock_member()
                 raise DataDirLocked(self._name, self._holder())
-        os.ftruncate(self._member_fd, 0)
-        os.pwrite(self._member_fd, b"%d\n" % os.getpid(), 0)
+        with suppress(OSError):  # Only messages name the PID, and a full disk may refuse it.
+            os.ftruncate(self._member_fd, 0)
+            os.pwrite(self._member_fd, b"%d\n" % os.getpid(), 0)
 
     @contextmanager
     def releasing_member(self) -> Iterator[str]:

@@ -2,13 +2,19 @@
 
 import ctypes
 import errno
+import fcntl
 import os
+import struct
+from contextlib import suppress
 from tempfile import TemporaryFile
 from typing import Final
 
 from petcd.storage.anchors import confirm
 
 _PUNCH_HOLE: Final = 3  # FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE
+_GET_FLAGS: Final = 0x80086601  # FS_IOC_GETFLAGS
+_SET_FLAGS: Final = 0x40086602  # FS_IOC_SETFLAGS
+_NO_COW: Final = 0x00800000  # FS_NOCOW_FL
 _UNSUPPORTED: Final = (errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL)
 _ZEROS_BYTES: Final = 1 << 20
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
@@ -54,6 +60,17 @@ def probe(fd: int, size_bytes: int) -> None:
         os.pwrite(fd, b"\0", end + size_bytes - 1)
     finally:
         os.ftruncate(fd, end)  # A failed allocation can keep some blocks too.
+
+
+def overwrite_in_place(fd: int) -> None:
+    """Turn off copy-on-write for an empty file on btrfs, so that overwriting it needs no space.
+
+    A database's free pages could not replace its reserve otherwise. The file loses the checksums of
+    btrfs, but the rows have their own.
+    """
+    with suppress(OSError):  # Other file systems have no such flag.
+        (flags,) = struct.unpack("I4x", fcntl.ioctl(fd, _GET_FLAGS, bytes(8)))
+        fcntl.ioctl(fd, _SET_FLAGS, struct.pack("I4x", flags | _NO_COW))
 
 
 def punch_hole(fd: int, start: int, size_bytes: int) -> None:

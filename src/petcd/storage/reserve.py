@@ -17,11 +17,11 @@ A file system that allocates nothing for zeros, such as ZFS, gives the member no
 Source: the idea is CockroachDB's ballast file.
 """
 
-import errno
 import os
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable
+from contextlib import suppress
+from io import FileIO
 from typing import Final
 
 from petcd.storage.anchors import confirm
@@ -41,7 +41,7 @@ _DISK_PART: Final = 10
 _LAST_PART: Final = 16
 # A growing database asks the disk for a margin of this part of its `working_bytes`, so that it
 # usually stops before a write fails. On a copy-on-write file system without a free block, LMDB's
-# next write to its mapped lock file would kill the process.
+# next write to its mapped lock file can kill the process (see `holes.overwrite_in_place`).
 MARGIN_PART: Final = 2
 
 
@@ -52,7 +52,9 @@ def working_bytes(*, data_bytes: int, disk_bytes: int) -> int:
 
 
 class Reserve:
-    """The reserve of a disk that cannot fill, or of a simulated disk. Any thread may use it.
+    """The reserve in `directory`, whose file the first `keep` creates. Any thread may use it.
+
+    Without a directory, as on a simulated disk, the reserve holds nothing and repeats no write.
 
     Attributes:
         size_bytes: The space that the reserve holds.
@@ -60,52 +62,29 @@ class Reserve:
         is_short: Whether the disk has refused space since the reserve was last complete.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, directory: str = "") -> None:
         self.size_bytes = self.wanted_bytes = 0
         self.is_short = False
-
-    def keep(self, wanted_bytes: int, margin_bytes: int = 0) -> None:
-        """Grow to `wanted_bytes`, or as far as the disk allows. Blocks.
-
-        The reserve is short unless the disk grants `margin_bytes` more, which are then freed.
-        """
-
-    def shrink(self, size_bytes: int) -> None:
-        """Free the space beyond `size_bytes`. Blocks."""
-
-    def retry[T](self, write: Callable[[], T], take: Callable[[int], None] | None = None) -> T:
-        """Call `write` until it does not fail for space. Raises its OSError once nothing is left.
-
-        `write` must be safe to repeat, so it must not sync. `take` gets the size of each released
-        part, and can allocate it before another program does. Such a write never returns the space,
-        so it does not get the last part, which the next start needs to create its files.
-        """
-        return write()
-
-    def close(self) -> None:
-        """Leave the file alone from now on, because its directory is about to be unlocked."""
-
-
-class FileReserve(Reserve):
-    """The reserve in `directory`. The first `keep` creates the file."""
-
-    def __init__(self, directory: str) -> None:
-        super().__init__()
-        self._path = os.path.join(directory, RESERVE_NAME)
+        self._path = directory and os.path.join(directory, RESERVE_NAME)
         self._lock = threading.RLock()  # `keep` must not take back what a write is about to use.
-        self._is_closed = False
         with suppress(OSError):
             status = os.stat(self._path)
             if 512 * status.st_blocks >= status.st_size:  # A copied file can have holes.
                 self.size_bytes = status.st_size
 
     def keep(self, wanted_bytes: int, margin_bytes: int = 0) -> None:
-        """See `Reserve.keep`. Another error than a lack of space is left to the next write."""
+        """Grow to `wanted_bytes`, or as far as the disk allows. Blocks.
+
+        The reserve is short unless the disk grants `margin_bytes` more, which are then freed.
+        Another error than a lack of space is left to the next write.
+        """
         with self._lock:
+            if not self._path:
+                return
             self.wanted_bytes = wanted_bytes
             try:
-                with self._open(os.O_CREAT) as fd:
-                    self._grow(fd, margin_bytes)
+                with self._open(os.O_CREAT) as file:
+                    self._grow(file.fileno(), margin_bytes)
             except OSError as error:
                 self.is_short = error.errno in NO_SPACE_ERRORS
             else:
@@ -113,16 +92,22 @@ class FileReserve(Reserve):
 
     def shrink(self, size_bytes: int) -> None:
         """Free the space beyond `size_bytes`, by truncating: XFS frees a deleted file later."""
-        with self._lock, suppress(OSError), self._open() as fd:
-            self.size_bytes = min(self.size_bytes, size_bytes, os.fstat(fd).st_size)
-            os.ftruncate(fd, self.size_bytes)
+        with self._lock, suppress(OSError), self._open() as file:
+            self.size_bytes = min(self.size_bytes, size_bytes, os.fstat(file.fileno()).st_size)
+            file.truncate(self.size_bytes)
 
     def retry[T](self, write: Callable[[], T], take: Callable[[int], None] | None = None) -> T:
-        """See `Reserve.retry`. Afterwards, the reserve takes back what `write` has not used."""
+        """Call `write` until it does not fail for space. Raises its OSError once nothing is left.
+
+        `write` must be safe to repeat, so it must not sync. `take` gets the size of each released
+        part, and can allocate it before another program does. Such a write never returns the space,
+        so it does not get the last part, which the next start needs to create its files.
+        Afterwards, the reserve takes back what `write` has not used.
+        """
         try:
             return write()
         except OSError as error:
-            if error.errno not in FULL_ERRORS:
+            if error.errno not in FULL_ERRORS or not self._path:
                 raise
         with self._lock:
             self.is_short = True
@@ -133,9 +118,9 @@ class FileReserve(Reserve):
                 self.keep(max(self.wanted_bytes, before_bytes))
 
     def close(self) -> None:
-        """Wait for a running `keep`, and reject later ones."""
+        """Wait for a running `keep`, and then leave the file alone. Call this before unlocking."""
         with self._lock:
-            self._is_closed = True
+            self._path = ""
 
     def _retry_with_parts[T](self, write: Callable[[], T], take: Callable[[int], None] | None) -> T:
         part_bytes = PART_BYTES
@@ -169,13 +154,7 @@ class FileReserve(Reserve):
             os.ftruncate(fd, self.size_bytes)
             raise
 
-    @contextmanager
-    def _open(self, flags: int = 0) -> Iterator[int]:
+    def _open(self, flags: int = 0) -> FileIO:
         """Open the file only briefly, so that deleting it frees its space."""
-        if self._is_closed:
-            raise OSError(errno.EBADF, "the reserve is closed")
-        fd = os.open(confirm(self._path), flags | os.O_WRONLY | os.O_CLOEXEC, FILE_MODE)
-        try:
-            yield fd
-        finally:
-            os.close(fd)
+        path = self._path and confirm(self._path)
+        return FileIO(os.open(path, flags | os.O_WRONLY | os.O_CLOEXEC, FILE_MODE), "w")

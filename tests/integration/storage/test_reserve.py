@@ -17,7 +17,7 @@ from petcd.storage.errors import DiskFull, StorageFailed
 from petcd.storage.lmdb import full_disk
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import write_database
-from petcd.storage.reserve import RESERVE_NAME, FileReserve
+from petcd.storage.reserve import RESERVE_NAME, Reserve
 from petcd.storage.wal.log import Wal
 from testkit.small_disks import XFS_BYTES_MIN, CannotMount, fill, release, small_disk
 
@@ -116,13 +116,13 @@ def test_a_wal_that_deletes_its_old_segments_lives_within_its_reserve(disk):
 
 
 def test_a_deleted_or_sparse_reserve_is_allocated_again(disk):
-    reserve, free_bytes = FileReserve(str(disk)), shutil.disk_usage(disk).free
+    reserve, free_bytes = Reserve(str(disk)), shutil.disk_usage(disk).free
     reserve.keep(MIB)
     (disk / RESERVE_NAME).unlink()
     reserve.keep(MIB)
     assert shutil.disk_usage(disk).free == free_bytes - MIB
     os.truncate(disk / RESERVE_NAME, 2 * MIB)
-    FileReserve(str(disk)).keep(2 * MIB)
+    Reserve(str(disk)).keep(2 * MIB)
     assert shutil.disk_usage(disk).free == free_bytes - 2 * MIB
 
 
@@ -176,7 +176,7 @@ def test_a_new_database_that_does_not_fit_is_a_full_disk(disk):
 
 @pytest.mark.parametrize("disk", ["btrfs"], indirect=True)
 def test_a_growing_reserve_returns_each_margin(disk):
-    reserve, free_bytes = FileReserve(str(disk)), shutil.disk_usage(disk).free
+    reserve, free_bytes = Reserve(str(disk)), shutil.disk_usage(disk).free
     for step in range(1, 40):
         reserve.keep(MIB + step * 10_000, margin_bytes=8 * MIB)
     with (disk / RESERVE_NAME).open() as file:
@@ -187,7 +187,7 @@ def test_a_growing_reserve_returns_each_margin(disk):
 
 def test_a_reserve_leaves_the_margin_of_a_nearly_full_disk(disk):
     fill(disk, 5 * MIB)
-    reserve = FileReserve(str(disk))
+    reserve = Reserve(str(disk))
     reserve.keep(4 * MIB, margin_bytes=2 * MIB)
     assert reserve.is_short and 2 * MIB <= reserve.size_bytes <= 3 * MIB
     assert shutil.disk_usage(disk).free == 5 * MIB - reserve.size_bytes
@@ -195,7 +195,7 @@ def test_a_reserve_leaves_the_margin_of_a_nearly_full_disk(disk):
 
 def test_the_margin_costs_no_zeros_without_fallocate(disk, monkeypatch):
     monkeypatch.setattr(holes, "_FALLOCATE", None)
-    reserve = FileReserve(str(disk))
+    reserve = Reserve(str(disk))
     reserve.keep(MIB, margin_bytes=100 * MIB)  # Zeros would not fit.
     assert not reserve.is_short and (disk / RESERVE_NAME).stat().st_size == MIB
 
@@ -207,3 +207,20 @@ def test_blocks_that_xfs_holds_for_a_growing_copy_count_as_free(disk):
         while shutil.disk_usage(disk).free > free_bytes - file.tell() - 8 * MIB:
             file.write(bytes(MIB))
         assert space.has_room(free_bytes - file.tell() - XFS_BYTES_MIN // 10)
+
+
+@pytest.mark.parametrize("disk", ["btrfs"], indirect=True)
+def test_free_pages_are_reused_on_a_copy_on_write_disk_without_a_free_block(disk):
+    with closing(LmdbBackend(str(disk / "db"))) as backend:
+        put_rows(backend, 0, 6000)
+        backend.commit()
+        for number in range(6000):
+            backend.delete(KEY, number.to_bytes(17, "big"))
+        backend.commit()
+        for first in range(2):  # LMDB keeps the pages of the last commits.
+            put_rows(backend, first, 1)
+            backend.commit()
+        fill(disk)
+        put_rows(backend, 2, 1000)
+        backend.commit()
+        assert len(list(backend.scan(KEY, b"", None))) == 1002

@@ -422,7 +422,7 @@ class Trial:
         for member in self.cluster.running():
             may_exit = is_minority and member in self._victims
             if member.process.poll() is not None:
-                assert may_exit, f"{member.name} has exited: {member.log()}"
+                assert may_exit, f"{member.name} exits with {member.process.poll()}: {member.log()}"
                 member.spawn()
             elif self._victims and not may_exit:
                 with suppress(KeyError):  # The process is exiting.

@@ -176,3 +176,15 @@ def test_the_report_for_the_last_release_shows_a_full_disk(in_memory_cluster):
     cluster.run(1.0)
     assert full.engine.retention.report().disk_quota_bytes == 1
     assert leader.engine.retention.report().disk_quota_bytes > 1 << 40
+
+
+def test_the_alarm_of_a_member_that_has_exited_clears(in_memory_cluster):
+    cluster, leader, *followers = started(in_memory_cluster)
+    for each in followers:
+        each.store.is_low = True
+    cluster.run(1.0)
+    (alarm,) = leader.member.alarms.get()
+    named, other = sorted(followers, key=lambda each: each.id != alarm.memberID)
+    cluster.stop(named.name)
+    other.store.is_low = False
+    cluster.run_until(lambda: not has_alarm(cluster), 2 * ALARM_PAUSE_S)

@@ -27,6 +27,7 @@ from petcd.storage.errors import (
     StorageFailed,
 )
 from petcd.storage.files import FILE_MODE, sync_directory
+from petcd.storage.holes import overwrite_in_place
 from petcd.storage.lmdb import address_space, long_keys
 from petcd.storage.lmdb.full_disk import is_for_space
 from petcd.storage.lmdb.tables import (
@@ -87,12 +88,15 @@ def open_environment(
     reach. On a full disk, `reserve` makes room for the lock file. Raises BackendCorrupt for a
     corrupt file and DataDirUnusable for other failures.
     """
+    is_new = not os.path.exists(path)
+    file_bytes = planned_bytes if is_new else os.path.getsize(path)
     if not read_only:
         try:
-            (reserve or Reserve()).retry(partial(_make_lock_file, path + LOCK))
+            (reserve or Reserve()).retry(partial(_create, path + LOCK, _LOCK_BYTES))
+            if is_new:
+                _create(path, 0)
         except OSError as error:
-            raise DataDirUnusable(path + LOCK, error.strerror or str(error)) from error
-    file_bytes = os.path.getsize(path) if os.path.exists(path) else planned_bytes
+            raise DataDirUnusable(error.filename or path, error.strerror or str(error)) from error
     for map_bytes in address_space.map_sizes(file_bytes):
         try:
             return lmdb.open(
@@ -137,14 +141,15 @@ def hold_inodes(path: str) -> ExitStack:
         return files.pop_all()
 
 
-def _make_lock_file(path: str) -> None:
-    """Create the lock file with all its blocks allocated. Raises OSError.
+def _create(path: str, size_bytes: int) -> None:
+    """Create a file with all its blocks allocated, unless it exists. Raises OSError.
 
-    LMDB writes to the file through a map, so a sparse file on a full disk would cause SIGBUS.
+    LMDB writes to its lock file through a map, so a block that a full disk refuses causes SIGBUS.
     """
     try:
         with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "wb") as file:
-            file.write(bytes(_LOCK_BYTES))
+            overwrite_in_place(file.fileno())
+            file.write(bytes(size_bytes))
     except FileExistsError:
         return
     except OSError:

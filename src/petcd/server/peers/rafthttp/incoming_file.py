@@ -21,7 +21,7 @@ from typing import BinaryIO
 from petcd.storage.anchors import confirm
 from petcd.storage.disk_space import DiskSpace, catch_up_copies
 from petcd.storage.files import sync_directory
-from petcd.storage.holes import can_punch_holes
+from petcd.storage.holes import can_punch_holes, overwrite_in_place
 from petcd.storage.writeback import start_writeback
 
 PREFIX, SUFFIX = "tmp", ".snap.db"
@@ -103,4 +103,5 @@ class IncomingFile:
             directory = confirm(str(self._directory))
             descriptor, self._path = tempfile.mkstemp(SUFFIX, PREFIX, directory)
             self._file = os.fdopen(descriptor, "wb")
+            overwrite_in_place(descriptor)  # A copy of pages becomes the database.
         return self._file
