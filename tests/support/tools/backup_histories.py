@@ -98,12 +98,18 @@ class Backup:
         keys: Keys | None = None,
         delay_ms: int = 0,
         origin: str = "",
+        uses_spares: bool = False,
     ) -> None:
         self.history, self.delay_ms = history, delay_ms
         last = read_timeline(str(directory), timeline).last_file
         run = Run(parent=last.name if last else "", origin=origin)
         self.writer = TimelineWriter(
-            str(directory), timeline=timeline, writer=writer, keys=keys, run=run
+            str(directory),
+            timeline=timeline,
+            writer=writer,
+            keys=keys,
+            run=run,
+            uses_spares=uses_spares,
         )
 
     def mark(self, index: int) -> Mark:

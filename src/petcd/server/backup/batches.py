@@ -4,7 +4,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import chain
 
-from petcd.core.mvcc.authors import is_block
 from petcd.core.raft.types import Entry
 from petcd.server.backup.shared_view import SharedView
 from petcd.storage.backup.records import Change
@@ -60,15 +59,9 @@ class Batch:
         yield self.writes.rows[start:]
 
     def changes(self) -> list[Change]:
-        """Return the writes to the other buckets, in order.
-
-        A row of authors only grows, so only its last version is included, at the end.
-        """
+        """Return the writes to the other buckets, in order."""
         writes = zip(self.revisions, self.writes.others, strict=True)
-        changes = [Change(revision, *write) for revision, write in writes]
-        blocks = {each.key: each for each in changes if is_block(each.bucket, each.key)}
-        others = [each for each in changes if not is_block(each.bucket, each.key)]
-        return [*others, *blocks.values()]
+        return [Change(revision, *write) for revision, write in writes]
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,6 +38,7 @@ from petcd.storage.backup.records import ORIGIN_KEY, Hash, Mark
 from petcd.storage.backup.retention import snapshot_age_ms
 from petcd.storage.backup.rotation import SegmentRotation
 from petcd.storage.backup.space import NoRoom
+from petcd.storage.backup.spares import recover
 from petcd.storage.backup.timeline_names import member_stem, newest_name, next_name
 from petcd.storage.backup.writing import TimelineWriter
 from petcd.storage.lmdb.database_file import rest
@@ -215,13 +216,20 @@ class Stream:
             to.log.warn("created the backup directory, which did not exist", path=to.directory.path)
         name = newest_name(to.directory.path, stem)
         self.timeline = next_name(stem, name) if name in to.diverged else name
+        recover(to.directory.path, self.timeline, to.writer, to.keys)
         self._auth = AuthChecksum(base)
         mark = self._mark = base_mark(base)._replace(auth=self._auth.value)
         branch, parent, continuity = with_relisting(lambda: self._find_parent(base, mark))
         origin = (base.view.get(CLUSTER, ORIGIN_KEY) or b"").decode()
         run = self._run_facts._replace(parent=parent.name if parent else "", origin=origin)
         self._writer = TimelineWriter(
-            to.directory.path, timeline=self.timeline, writer=to.writer, keys=to.keys, run=run
+            to.directory.path,
+            timeline=self.timeline,
+            writer=to.writer,
+            keys=to.keys,
+            run=run,
+            # On a network file system, creating the spare files would delay a segment.
+            uses_spares=to.member_disk is not None and to.member_disk.is_shared(),
         )
         self._space = to.housekeeper.use(self._writer, to.data_bytes, to.member_disk)
         self._note_snapshot(branch)

@@ -4,7 +4,7 @@ A backup stores the effects of Raft entries (database rows), not the entries the
 therefore restores to the same state even if a later release applies entries differently.
 
     records, framing, encryption, names     the format: contributing/backup-files.md
-    writing, reading                        one snapshot or segment
+    writing, spares, reading                one snapshot or segment
     catalog, retention                      a backup directory, from its file names
     ancestry, samples, key_checks           which files form one history, and can be decrypted
     clock, moments                          which state a time means

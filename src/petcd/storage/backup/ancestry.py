@@ -25,6 +25,7 @@ from petcd.storage.backup.names import WATCH_WRITER, BackupFile, parse_name
 from petcd.storage.backup.reading import read_start
 from petcd.storage.backup.records import Origin, Run
 from petcd.storage.backup.samples import read_sample
+from petcd.storage.backup.spares import with_unnamed
 
 # How often to list a directory again when files vanish because a writer merges or expires them.
 LISTINGS_MAX: Final = 5
@@ -62,7 +63,7 @@ def heads_of(branches: list[Timeline]) -> list[Timeline]:
 def read_branches(directory: str, keys: Keys | None, label: str = "") -> list[Timeline]:
     """Return all branches, or the branches that `label` names. Raises BackupError, OSError."""
     name, _, run = label.partition("@")
-    timelines = require_catalog(directory, name)
+    timelines = [with_unnamed(timeline, keys) for timeline in require_catalog(directory, name)]
     branches = [branch for timeline in timelines for branch in branches_of(timeline, keys)]
     if len(branches) > 1 or run:
         for branch in branches:

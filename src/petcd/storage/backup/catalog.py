@@ -41,6 +41,7 @@ class Timeline:
         whole_runs: The runs that belong to a branch up to their end.
         fork: The last run of a branch, if the timeline has several branches.
         unreadable: The files that the reader's keys cannot decrypt. A branch has them in `latest`.
+        unnamed: By name, the path of each segment that is still in a spare file (see `spares`).
     """
 
     directory: str
@@ -54,6 +55,7 @@ class Timeline:
     whole_runs: frozenset[str] = frozenset()
     fork: str = ""
     unreadable: list[BackupFile] = field(default_factory=list)
+    unnamed: dict[str, str] = field(default_factory=dict)
 
     @property
     def label(self) -> str:
@@ -104,6 +106,8 @@ class Timeline:
 
     def path(self, file: BackupFile) -> str:
         """Return the path of one of the timeline's files."""
+        if (spare := self.unnamed.get(file.name)) and os.path.exists(spare):
+            return spare
         return os.path.join(self.directory, self.name, file.name)
 
     def without(self, paths: Collection[str]) -> Timeline:

@@ -23,6 +23,7 @@ from petcd.storage.backup.errors import KeyRejected
 from petcd.storage.files import FILE_MODE, sync_data, sync_directory
 
 KEY_BYTES: Final = sodium.crypto_secretstream_xchacha20poly1305_KEYBYTES
+OVERHEAD_BYTES: Final = sodium.crypto_secretstream_xchacha20poly1305_ABYTES  # of each message
 _MESSAGE: Final = sodium.crypto_secretstream_xchacha20poly1305_TAG_MESSAGE
 _FINAL: Final = sodium.crypto_secretstream_xchacha20poly1305_TAG_FINAL
 # Enough for over a thousand keys. The limit keeps a mistyped path from reading a large file.

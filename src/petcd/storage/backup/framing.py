@@ -18,7 +18,7 @@ from typing import BinaryIO, Final
 
 import google_crc32c
 
-from petcd.storage.backup.encryption import Decryptor, Encryptor, Keys
+from petcd.storage.backup.encryption import OVERHEAD_BYTES, Decryptor, Encryptor, Keys
 from petcd.storage.backup.errors import BackupError, CorruptFile, WrongKey
 
 FORMAT: Final = 2
@@ -37,7 +37,7 @@ class FrameWriter:
     """Writes messages to an empty file. `size` is the number of bytes written so far."""
 
     def __init__(self, file: BinaryIO, keys: Keys | None) -> None:
-        self._file = file
+        self.file = file
         fields = _HEADER.pack(_MAGIC, FORMAT, _PLAINTEXT if keys is None else _SECRETSTREAM)
         self._crc: int = google_crc32c.value(fields)
         self.size = file.write(fields + _U32.pack(self._crc))
@@ -50,6 +50,10 @@ class FrameWriter:
         """The running checksum of everything written so far."""
         return _U32.pack(self._crc)
 
+    def final_size(self, message: bytes) -> int:
+        """Return the size of the file if `message` becomes its last message."""
+        return self.size + len(message) + 2 * _FRAME.size + OVERHEAD_BYTES * bool(self._encryptor)
+
     def write(self, message: bytes, *, is_last: bool = False) -> None:
         """Append a non-empty message. The last message also ends the file. Raises OSError."""
         if self._encryptor is not None:
@@ -61,8 +65,8 @@ class FrameWriter:
     def _write_frame(self, payload: bytes) -> None:
         length = _U32.pack(len(payload))
         self._crc = google_crc32c.extend(self._crc, payload)
-        self.size += self._file.write(_FRAME.pack(length, google_crc32c.value(length), self._crc))
-        self.size += self._file.write(payload)
+        self.size += self.file.write(_FRAME.pack(length, google_crc32c.value(length), self._crc))
+        self.size += self.file.write(payload)
 
 
 def read_messages(path: str, keys: Keys | None) -> Generator[bytes]:

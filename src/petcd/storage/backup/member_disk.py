@@ -31,6 +31,10 @@ class MemberDisk:
         """Whether the member lacks space, and the last `used_bytes` found it on this disk."""
         return bool(self._shared) and self._is_low()
 
+    def is_shared(self) -> bool:
+        """Return whether the member has files on the backup's disk."""
+        return self.used_bytes(measure(self._backup)) is not None or bool(self._shared)
+
     def used_bytes(self, disk: Disk) -> int | None:
         """Return the size of the member's files on `disk`, or None if its database is elsewhere."""
         shared = self._shared = [path for path in (self._snap, self._wal) if self._has(disk, path)]

@@ -26,6 +26,8 @@ OLDEST: Final = ".oldest"
 ALIVE: Final = ".alive"
 SNAPSHOT_REQUEST: Final = ".snapshot-request"
 """The file with which `petcd backup snapshot` requests a snapshot from a timeline's writers."""
+SPARES: Final = ".spare-"
+"""Followed by a writer's name, the directory of that writer's spare files (see `spares`)."""
 GAP: Final = "g"
 TIMELINE: Final = re.compile(r"[0-9a-z][0-9a-z-]*")
 WRITER: Final = re.compile(r"[0-9a-w]+")

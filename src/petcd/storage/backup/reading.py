@@ -8,6 +8,7 @@ from petcd.storage.backup import records
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import CorruptFile
 from petcd.storage.backup.framing import read_messages
+from petcd.storage.backup.names import SPARES
 from petcd.storage.backup.records import End, Record, Start
 
 
@@ -21,7 +22,7 @@ def read_records(
     """Yield the records of a backup file. The file is only known to be intact after the last one.
 
     Args:
-        path: The file, which must have its original name and be in its timeline's directory.
+        path: A spare file, or a file with its original name in its timeline's directory.
         keys: The keys for an encrypted file.
         with_rows: If false, `Rows` records are checked but neither decoded nor yielded.
         on_read: Called with the size of each record in bytes.
@@ -39,7 +40,8 @@ def read_records(
                 yield record
     if not isinstance(record, End):
         raise CorruptFile(path, "the end record is missing")
-    if os.path.abspath(path).split(os.sep)[-2:] != [record.timeline, record.name]:
+    parent, name = os.path.abspath(path).split(os.sep)[-2:]
+    if (parent, name) != (record.timeline, record.name) and not parent.startswith(SPARES):
         raise CorruptFile(path, f"the contents belong to {record.timeline}/{record.name}")
 
 

@@ -249,6 +249,9 @@ class State:
                 is_done = (
                     not is_whole and isinstance(record, Mark) and record.index >= step.until.index
                 )
+            elif isinstance(record, Changes):  # A row of authors can follow its revisions.
+                blocks = [one for one in record.changes if authors.is_block(one.bucket, one.key)]
+                yield Changes([one for one in blocks if one.value is not None])
 
     def _apply(self, changes: list[Change]) -> None:
         backend = self._backend

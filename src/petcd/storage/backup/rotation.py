@@ -78,10 +78,13 @@ class SegmentRotation:
         if self._segment is not None:
             path = self._segment.finish()
             self._segment = None
+            self._alive_ms = max(self._alive_ms, self.end.time_ms)  # The name has that time.
             self._finished(path)
 
     def abort(self) -> None:
-        """Discard the open segment after an error. No segment may be opened afterwards."""
+        """Discard the open segment and the spare files. No segment may be opened afterwards."""
+        if self._writer.spares is not None:
+            self._writer.spares.close()
         if self._segment is not None:
             self._segment.abort()
             self._segment = None

@@ -3,12 +3,14 @@
 A file is streamed to a hidden temporary name, synced, and then renamed, so a file with a final name
 is complete and never changes. Each file names the previous file of its run, and an empty marker
 names the run's newest file. These links let `verification` name any file that is missing. The
-segments of a run also form a hash chain, which `replay` checks.
+segments of a run also form a hash chain, which `replay` checks. A small segment can take a
+cheaper way to its final name (see `spares`).
 
 A failed write raises OSError. The caller must then call `abort` on the file.
 """
 
 import hashlib
+import io
 import os
 import secrets
 import tempfile
@@ -18,9 +20,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import accumulate, chain
-from typing import Final
+from typing import BinaryIO, Final
 
 from petcd.base.buckets import Row
+from petcd.core.mvcc.authors import is_block
 from petcd.core.mvcc.revision import KEY_BUCKET, main_bound
 from petcd.storage.backup import records
 from petcd.storage.backup.ancestry import branches_of
@@ -52,6 +55,7 @@ from petcd.storage.backup.records import (
     Start,
     Tail,
 )
+from petcd.storage.backup.spares import SIZES, Spares
 from petcd.storage.files import FILE_MODE, OsFiles, sync_data, sync_directory
 
 # These limits bound the memory of readers, and how long encoding one record holds the GIL. A record
@@ -77,6 +81,7 @@ class TimelineWriter:
         writer: str,
         keys: Keys | None = None,
         run: Run | None = None,
+        uses_spares: bool = False,
     ) -> None:
         check_writer_keys(directory, timeline, keys)
         assert TIMELINE.fullmatch(timeline) and WRITER.fullmatch(writer), (timeline, writer)
@@ -86,9 +91,11 @@ class TimelineWriter:
         self.keys = keys
         self.run = run or Run()
         self.latest: tuple[str, ...] = ()
+        self.last_segment_end: Position | None = None
         self.written_bytes = 0  # in finished files
         self._alive = ""
         self.path = os.path.join(directory, timeline)
+        self.spares = Spares(self.path, writer) if uses_spares else None
         self.temporary_prefix = f".{writer}-"
         self.lock = threading.Lock()  # Held while a file is linked to its predecessor and renamed.
         OsFiles().make_directory(self.path)
@@ -111,7 +118,9 @@ class TimelineWriter:
         It is therefore outside the hash chain, like a snapshot.
         """
         header = Start(self.run, "" if fills_gap else self.digest)
-        return SegmentWriter(self, start, header, self.run_name + GAP * fills_gap)
+        # Readers accept a spare file only if it continues another file of its run.
+        spares = self.spares if self.last_segment_end == start and not fills_gap else None
+        return SegmentWriter(self, start, header, self.run_name + GAP * fills_gap, spares)
 
     def merged_segment(self, first: str) -> SegmentWriter:
         """Begin a segment that replaces the segment at the path `first` and its successors."""
@@ -129,7 +138,10 @@ class TimelineWriter:
     def mark_alive(self, mark: Mark) -> None:
         """Record that the state at `mark` was still current at the mark's time."""
         old, self._alive = self._alive, file_name(None, mark, self.run_name) + ALIVE
-        path = os.path.join(self.path, self._alive)
+        self._move_marker(old, self._alive)
+
+    def _move_marker(self, old: str, new: str) -> None:
+        path = os.path.join(self.path, new)
         if old:
             # A rename allocates no inode, so it changes fewer disk blocks than a new file does.
             with suppress(FileNotFoundError):  # Retention or an operator has removed the marker.
@@ -148,16 +160,25 @@ class TimelineWriter:
     def add_latest(self, name: str, *, replaces: tuple[str, ...]) -> None:
         """Create a `.latest` marker for the file `name`, and remove the markers of `replaces`."""
         self.latest = tuple({*self.latest} - {*replaces} | {name})
-        create_marker(os.path.join(self.path, name + LATEST))
-        for old in {*replaces} - {name}:
-            OsFiles().remove(os.path.join(self.path, old + LATEST))
+        markers = [old + LATEST for old in {*replaces} - {name}]
+        self._move_marker(markers.pop() if markers else "", name + LATEST)
+        for marker in markers:
+            OsFiles().remove(os.path.join(self.path, marker))
 
 
 class FileWriter:
-    """The operations that snapshots and segments share."""
+    """The operations that snapshots and segments share.
+
+    With `spares`, the file stays in memory for as long as it fits a spare file.
+    """
 
     def __init__(
-        self, owner: TimelineWriter, start: Position | None, header: Start, run: str
+        self,
+        owner: TimelineWriter,
+        start: Position | None,
+        header: Start,
+        run: str,
+        spares: Spares | None = None,
     ) -> None:
         self._owner = owner
         self._run = run
@@ -167,10 +188,13 @@ class FileWriter:
         self._is_marked = False  # Whether a mark follows the last rows and changes.
         self._copied_links: set[str] | None = None
         self._synced = 0
-        # The temporary name cannot repeat, because mkstemp creates the file exclusively.
-        fd, self._temporary = tempfile.mkstemp(".tmp", owner.temporary_prefix, owner.path)
-        self._file = os.fdopen(fd, "wb")
+        self._spares = spares
+        self._temporary = ""
+        self._buffer = io.BytesIO()
+        self._file: BinaryIO = self._buffer
         self._frames = FrameWriter(self._file, owner.keys)
+        if spares is None:
+            self._create_temporary()
         self._frames.write(records.encode(header))
 
     @property
@@ -207,17 +231,38 @@ class FileWriter:
                 self._digest = _digest(self._digest, self._frames.checksum + name.encode())
             previous = tuple(sorted(set(links) - {name, ""}))
             end = End(owner.timeline, name, previous, is_merged, self._digest)
-            self._frames.write(records.encode(end), is_last=True)
-            self._sync()
-            self._file.close()
-            os.rename(self._temporary, path)
-            sync_directory(owner.path)
+            self._store(records.encode(end), path)
+            if self._digest and not is_merged:
+                owner.last_segment_end = self._last.position
             owner.written_bytes += self.size
             if is_chained:
                 owner.digest = self._digest
             if self._run.startswith(owner.run_name):
                 owner.add_latest(name, replaces=() if is_merged else owner.latest)
         return path
+
+    def _store(self, end: bytes, path: str) -> None:
+        """Append the end record, and make the file durable under the name `path`."""
+        size_bytes = self._frames.final_size(end)
+        if self._spares is not None and size_bytes <= SIZES[-1]:
+            padding = b" " * (SIZES[bisect_left(SIZES, size_bytes)] - size_bytes)
+            self._frames.write(end + padding, is_last=True)  # The end record is JSON.
+            self._spares.store(self._buffer.getvalue(), path)
+            return
+        if not self._temporary:
+            self._create_temporary()
+        self._frames.write(end, is_last=True)
+        self._sync()
+        self._file.close()
+        os.rename(self._temporary, path)
+        sync_directory(self._owner.path)
+
+    def _create_temporary(self) -> None:
+        # The temporary name cannot repeat, because mkstemp creates the file exclusively.
+        owner = self._owner
+        fd, self._temporary = tempfile.mkstemp(".tmp", owner.temporary_prefix, owner.path)
+        self._file = self._frames.file = os.fdopen(fd, "wb")
+        self._file.write(self._buffer.getvalue())
 
     def abort(self) -> None:
         """Remove the unfinished file. Does nothing after `finish` has succeeded."""
@@ -235,6 +280,8 @@ class FileWriter:
 
     def _write(self, message: bytes) -> None:
         self._frames.write(message)
+        if not self._temporary and self.size > SIZES[-1]:
+            self._create_temporary()
         if self.size - self._synced >= _SYNC_BYTES:
             self._sync()
 
@@ -257,10 +304,20 @@ class SnapshotWriter(FileWriter):
 class SegmentWriter(FileWriter):
     """Writes the changes after a position, with a mark after each batch of whole Raft entries."""
 
-    def __init__(self, owner: TimelineWriter, start: Position, header: Start, run: str) -> None:
-        super().__init__(owner, start, header, run)
+    def __init__(
+        self,
+        owner: TimelineWriter,
+        start: Position,
+        header: Start,
+        run: str,
+        spares: Spares | None = None,
+    ) -> None:
+        super().__init__(owner, start, header, run, spares)
         self._last_row = main_bound(start.revision + 1)
         self._copied: set[str] = set()
+        self._authors: Change | None = (
+            None  # the latest change of a row of authors, not written yet
+        )
 
     def add_rows(self, rows: Iterable[Row]) -> None:
         """Write new rows of the key bucket, in ascending order."""
@@ -274,7 +331,28 @@ class SegmentWriter(FileWriter):
             self._write_rows(KEY_BUCKET, flat)
 
     def add_changes(self, changes: Sequence[Change]) -> None:
-        """Write changes to the other buckets, in the order in which they happened."""
+        """Write changes to the other buckets, in the order in which they happened.
+
+        Each write repeats a growing row of authors, so only the last version of the row is stored.
+        """
+        due = []
+        for change in changes:
+            if not is_block(change.bucket, change.key):
+                due.append(change)
+                continue
+            if self._authors is not None and self._authors.key != change.key:
+                due.append(self._authors)
+            self._authors = change
+        self._write_changes(due)
+
+    def finish(self) -> str:
+        """Sync the file, give it its final name, and return its path."""
+        if self._authors is not None and self._last is not None and self._is_marked:
+            self._write_changes([self._authors])
+            self.mark(self._last)
+        return super().finish()
+
+    def _write_changes(self, changes: Sequence[Change]) -> None:
         for offset in range(0, len(changes), RECORD_ROWS):
             part = list(changes[offset : offset + RECORD_ROWS])
             sizes = [len(change.key) + len(change.value or b"") for change in part]

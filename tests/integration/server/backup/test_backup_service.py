@@ -210,6 +210,40 @@ def test_a_vanished_directory_is_reported_and_not_recreated_and_the_gap_is_fille
     site.verify()
 
 
+def test_a_restore_that_ends_inside_a_segment_has_the_authors(site, monkeypatch):
+    client = site.start()
+    site.wait_for_backup()
+    monkeypatch.setattr(rotation, "SEGMENT_S", 60)
+    for value in "abc":
+        revision = client.put("k", value).revision
+        index = client.maintenance.status().raft_index
+        time.sleep(3 * capture.TICK_S)  # The next write gets its own mark.
+    client.put("k", "d")
+    site.cluster.stop("a")
+    rows = site.rows(b"meta", index=index)
+    authors = SimpleNamespace(get=lambda _, key: rows.get(key))
+    known = [author_of(authors, each) != (0, None) for each in (revision, revision + 1)]
+    assert known == [True, False]
+
+
+def test_a_member_continues_after_the_renames_that_a_power_failure_has_undone(site):
+    client = site.start()
+    for value in "abcd":
+        site.wait_for_backup()
+        last = client.put("k", value).revision
+    site.cluster.stop("a")
+    [spares] = site.root.glob("backup/*/.spare-*")
+    segments = sorted(spares.parent.glob("segment-*.backup"))
+    for number, path in enumerate(segments[-2:]):
+        assert path.stat().st_size == 4096
+        path.rename(spares / str(number))
+    assert site.restored()[0] == {"k": "d"}
+    site.start().put("k", "e")
+    site.wait_for_backup()
+    assert all(path.exists() for path in segments) and site.ranges() == [[(1, last + 1)]]
+    site.verify()
+
+
 def test_a_merge_while_the_backup_resumes_is_no_failure(site, monkeypatch):
     client, read_sample, merged = site.start(), continuity.read_sample, []
     for value in "abcdef":

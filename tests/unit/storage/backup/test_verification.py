@@ -48,7 +48,7 @@ def test_the_test_restore_stops_before_it_fills_the_disk(tmp_path: Path, monkeyp
 
 def test_the_replay_stops_when_its_files_have_nearly_filled_the_disk(tmp_path, monkeypatch) -> None:
     write_backup(tmp_path)
-    free = iter([500 << 20])
+    free = iter([500 << 20] * 2)
     monkeypatch.setattr("shutil.disk_usage", lambda _: (1 << 30, 1 << 29, next(free, 20 << 20)))
     monkeypatch.setattr("petcd.storage.backup.verification.write_database", None)
     with pytest.raises(OSError, match="No space left on device"):
