@@ -141,15 +141,8 @@ def backup_config(value: Callable[[str], Any], given: set[str]) -> BackupConfig 
             if is_set and "backup-dir" not in given:
                 raise ValueError(f"--{flag.name} requires --backup-dir")
         return None
-    for name in ("snapshot-interval", "retention", "hook-timeout", "verify-interval"):
-        time_s = value(f"backup-{name}")
-        if time_s != AUTO and time_s < _INTERVAL_S_MIN and (time_s or name != "verify-interval"):
-            raise ValueError(f"--backup-{name} must be at least 1s")
+    _check_minimums(value)
     period_s, count = value("backup-retention"), value("backup-retention-count")
-    if count != AUTO and count < 1:
-        raise ValueError("--backup-retention-count must be at least 1")
-    if (limit_bytes := value("backup-max-bytes")) != AUTO and limit_bytes < LIMIT_BYTES_MIN:
-        raise ValueError(f"--backup-max-bytes must be at least {LIMIT_BYTES_MIN}, or auto")
     try:
         hook = parse_command(value("backup-hook"))
     except ValueError as error:
@@ -162,7 +155,7 @@ def backup_config(value: Callable[[str], Any], given: set[str]) -> BackupConfig 
         retention_s=AUTO_RETENTION_S if period_s == AUTO else period_s,
         retention_count=AUTO_RETENTION_COUNT if count == AUTO else count,
         guarantee=Guarantee(period_s != AUTO, 1 if count == AUTO else count),
-        limit_bytes=0 if limit_bytes == AUTO else limit_bytes,
+        limit_bytes=0 if value("backup-max-bytes") == AUTO else value("backup-max-bytes"),
         remote=remote,
         hook=hook,
         hook_timeout_s=value("backup-hook-timeout"),
@@ -170,3 +163,13 @@ def backup_config(value: Callable[[str], Any], given: set[str]) -> BackupConfig 
         verify_interval_s=value("backup-verify-interval"),
         verify_directory=value("backup-verify-dir"),
     )
+
+
+def _check_minimums(value: Callable[[str], Any]) -> None:
+    for name in ("snapshot-interval", "retention", "hook-timeout", "verify-interval"):
+        time_s = value(f"backup-{name}")
+        if time_s != AUTO and time_s < _INTERVAL_S_MIN and (time_s or name != "verify-interval"):
+            raise ValueError(f"--backup-{name} must be at least 1s")
+    for name, least in (("retention-count", 1), ("max-bytes", LIMIT_BYTES_MIN)):
+        if (number := value(f"backup-{name}")) != AUTO and number < least:
+            raise ValueError(f"--backup-{name} must be at least {least}, or auto")
