@@ -3,6 +3,8 @@
 import pytest
 
 from petcd.doctor import sudo
+from petcd.server.observability.conditions import Conditions
+from petcd.server.process.needed_files import UNUSABLE
 from petcd.wire import doctor as d
 from tests.support.tools.doctor_surveys import down, hosts, incidents, installed, outline, up
 
@@ -53,6 +55,28 @@ def test_a_member_gets_back_only_the_data_that_it_was_denied(denied: str, expect
     found = incidents(witness, other, down(3))[0]
     assert found.code == "member_exited"
     assert hosts(found.commands, "chown -R etcd: /data/m3.etcd ") == expected
+
+
+@pytest.mark.parametrize(
+    ("path", "why", "expected"),
+    [
+        ("/data/m1/member", "Permission denied", ["m1"]),
+        ("/data/m1/member", "Read-only file system", []),
+        ("/data/m10/peer.pem", "Permission denied", []),
+    ],
+)
+def test_a_running_member_gets_back_only_a_denied_file_of_its_data(path, why, expected) -> None:
+    members, conditions = installed(up(1), up(2), up(3)), Conditions()
+    conditions.observe(UNUSABLE, {"path": path, "error": f"write {path}: {why}"})
+    members[0].facts.conditions = conditions.active()
+    assert hosts(incidents(*members)[0].commands, "chown -R etcd: /data/m1 ") == expected
+
+
+def test_a_condition_names_the_caller_from_another_cluster() -> None:
+    conditions = Conditions()
+    for _ in range(60):
+        conditions.observe("rejected request from incompatible peer", {"remote_peer_id": "ab"})
+    assert [each.peer for each in conditions.active()] == [0xAB]
 
 
 def test_neither_cluster_is_stopped_if_each_has_retired_an_address_of_the_other() -> None:

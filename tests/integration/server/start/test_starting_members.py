@@ -14,6 +14,7 @@ import pytest
 
 from petcd.core.cluster.identity import Survey
 from petcd.core.cluster.startup import Report
+from petcd.doctor.pages import facts_in_state, state_target
 from petcd.embedded import in_process
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import load_config
@@ -86,6 +87,10 @@ class Machine:
         with suppress(OSError):
             return json.loads(self.http("/petcd/state")[1])
         return {}
+
+    def facts(self, *known):
+        addresses = [each.url.removeprefix("http://") for each in known]
+        return facts_in_state(self.http(state_target(addresses))[1]).state
 
     def waits(self, text):
         wait_until(lambda: text in self.state().get("reason", ""), self.state)
@@ -209,6 +214,7 @@ def test_a_cluster_needs_all_members_and_never_forms_while_a_survivor_runs(machi
     a, b, c = members = machines("abc")
     a.start(*expecting(members)), b.start(*expecting(members))
     a.waits(f"{c.url} does not respond")
+    assert c.url in a.facts(c).silent_urls
     assert_alive_but_not_ready(a)
     a.stop(), b.stop()
     flags = form(members)
@@ -272,6 +278,7 @@ def test_a_member_keeps_its_vote_while_its_volume_is_late(machines, tmp_path):
         if in_mount_point:
             in_mount_point.rename(data)
         c.start(*flags, has_volume=False).waits("waits 60s for its volume")
+        assert c.facts().fault == "awaits_volume"
         assert exchange(str(data), str(volume))
         assert c.ready().member_ids() == ids and not c.has_old_data()
         shutil.rmtree(tmp_path / "covered", ignore_errors=True)
