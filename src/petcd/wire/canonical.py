@@ -99,16 +99,15 @@ def _prove(
             return _UNPROVED
         _, kind, mode, target, siblings = entry
         is_list_of_messages = mode == REPEATED and kind == MESSAGE
-        if tag < last_tag or (tag == last_tag and not is_list_of_messages):
-            return _UNPROVED
-        if (mode >= REPEATED and not is_list_of_messages) or (has_oneof and siblings):
+        if not _may_follow(last_tag, tag, mode, is_list_of_messages) or (has_oneof and siblings):
             return _UNPROVED
         if left:
             left -= 1
         elif is_list_of_messages and later is not None and not has_oneof:
             later.append((tables, start, end, depth))
             return 0
-        last_tag, has_oneof = tag, has_oneof or bool(siblings)
+        last_tag = tag
+        has_oneof |= bool(siblings)
         number, pos = _read_shortest_varint(data, pos)
         if not _is_written_unchanged(kind, mode, number):
             return _UNPROVED
@@ -123,6 +122,13 @@ def _prove(
                 return _UNPROVED
         pos += number
     return left if pos == end else _UNPROVED
+
+
+def _may_follow(last_tag: int, tag: int, mode: int, is_list_of_messages: bool) -> bool:
+    """Whether a field is in the encoder's order. The proof covers no other kind of list."""
+    if is_list_of_messages:
+        return tag >= last_tag
+    return tag > last_tag and mode < REPEATED
 
 
 def _is_written_unchanged(kind: int, mode: int, number: int) -> bool:

@@ -83,7 +83,7 @@ HOT: dict[str, tuple[str, ...]] = {
 # compile time and makes them run about 5% slower.
 HOTTEST: dict[str, tuple[str, ...]] = {
     "base": ("crc", "memory_budget", "scheduler", "steps"),
-    "wire": ("varint", "walking", "canonical", "splicing"),
+    "wire": ("varint", "walking", "stepwise", "canonical", "splicing"),
     "wire/fast": ("hot", "hot_responses", "hot_puts", "hot_client"),
     "core/member": ("apply", "member"),
     "core/mvcc": (
