@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from petcd.base.go_text.numbers import NumberFault, parse_uint
 from petcd.base.go_text.quoting import quote
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_FEATURE, ERROR, CommandError
+from petcd.cli.ctl.quorum_warning import NOT_ADDED, can_ask, confirm_new_voter
 from petcd.cli.ctl.session import Session
 from petcd.cli.framework.commands import Command
 from petcd.cli.framework.flags import BOOL, STRING, Flag
@@ -52,6 +53,10 @@ def run_add(session: Session) -> None:
     name = _new_name(session)
     urls = _peer_urls(session)
     request = MemberAddRequest(peerURLs=urls, isLearner=session.flags.boolean("learner"))
+    if not request.isLearner and can_ask(session.console):
+        voter_names = [each.name for each in member_list(session).members if not each.isLearner]
+        if not confirm_new_voter(session.console, voter_names):
+            raise CommandError(ERROR, NOT_ADDED)
     response = session.call(methods.MEMBER_ADD, request, MemberAddResponse)
     if response.member is None:
         raise CommandError(ERROR, "malformed response from the server: the new member is missing")
@@ -163,7 +168,8 @@ ADD = Command(
 Adds a member to the cluster, and prints the environment variables to start it with.
 
 A learner receives all data but does not vote until it is promoted. A voter counts toward the
-quorum size immediately, so until it starts, it has the same effect as a failed member.""",
+quorum size immediately, so until it starts, it has the same effect as a failed member. On a
+terminal, the command asks first if the cluster would lose its quorum.""",
     (
         (
             "% member add m4 --peer-urls=http://10.0.0.4:2380 --learner",

@@ -2,6 +2,7 @@
 
 from petcd.base.go_text.quoting import quote
 from petcd.base.terminal_text import escaped
+from petcd.cli.ctl.quorum_warning import NOT_ADDED, can_ask, confirm_new_voter
 from petcd.cli.ctl2.exits import ERROR, CommandFailed
 from petcd.cli.ctl2.session import Session, plain_errors
 from petcd.cli.framework.commands import Command
@@ -39,6 +40,11 @@ def run_add(session: Session) -> None:
         raise CommandFailed("Provide a name and a single member peerURL")
     name, url = session.args
     cluster = session.synced_cluster()
+    if can_ask(session.console):
+        with plain_errors():
+            found = members.member_list(cluster, session.deadline())
+        if not confirm_new_voter(session.console, [member.name for member in found]):
+            raise CommandFailed(NOT_ADDED)
     until = session.deadline()
     with plain_errors():
         added = members.member_add(cluster, url, until)
