@@ -24,6 +24,9 @@ TAG_DIRECTIVES_MAX: Final = 100
 """The parser compares each `%TAG` directive with all earlier ones, without a pause."""
 TAG_LENGTH_MAX: Final = 1024
 """The parser copies a directive's prefix into each tag that uses it."""
+_TYPED_KEY_LENGTH_MAX: Final = 1024
+"""A longer key counts as a string, because the resolver's regular expressions cannot pause."""
+_RESOLVER: Final = yaml.resolver.Resolver()
 _EVENT_ITEMS: Final = 4 if _IS_COMPILED else 40
 
 
@@ -31,16 +34,25 @@ class _Mapping:
     """A mapping whose end has not been read yet."""
 
     def __init__(self) -> None:
-        self._keys: set[str] = set()
+        self._keys: set[tuple[str, str]] = set()
         self._expects_key = True
 
     def add(self, node: yaml.NodeEvent) -> None:
         """Add the next key or value. Raises MarkedYAMLError if a scalar key is repeated."""
         if self._expects_key and isinstance(node, yaml.ScalarEvent):
-            if node.value in self._keys:
+            key = (_tag_of(node), node.value)  # The number 1 and the string "1" are different keys.
+            if key in self._keys:
                 raise _error_at(node, "duplicated mapping key")
-            self._keys.add(node.value)
+            self._keys.add(key)
         self._expects_key = not self._expects_key
+
+
+def _tag_of(scalar: yaml.ScalarEvent) -> str:
+    if scalar.tag not in (None, "!"):
+        return str(scalar.tag)
+    if len(scalar.value) > _TYPED_KEY_LENGTH_MAX:
+        return str(_RESOLVER.DEFAULT_SCALAR_TAG)
+    return str(_RESOLVER.resolve(yaml.ScalarNode, scalar.value, scalar.implicit))  # type: ignore[no-untyped-call]
 
 
 def first_error(value: bytes) -> Generator[None, None, CheckYamlResponse]:

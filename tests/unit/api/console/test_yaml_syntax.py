@@ -13,6 +13,7 @@ from petcd.base.steps import finish
         "",
         "a: a\nb: a\nc: {a: 1}\nd: [a, a]\n---\na: 1\n",
         "a: &x {b: 1}\nc:\n  <<: *x\n  b: 2\n",
+        "1: a\n'1': b\ntrue: c\n'true': d\n~: e\n'~': f\n!x 1: g\n",
         "? [a]\n: b\nb: 1\n",
         "a: !Ref b\nc: !!python/object/apply:no.such.function []\n",
         "[" * DEPTH_MAX + "]" * DEPTH_MAX,
@@ -26,6 +27,8 @@ def test_valid_text_has_no_error(text):
     ("text", "reason", "line", "column"),
     [
         ("a: {b: 1}\n'a': 2\n", "duplicated mapping key", 2, 1),
+        ("1: a\n1: b\n", "duplicated mapping key", 2, 1),
+        ("'1': a\n!!str 1: b\n", "duplicated mapping key", 2, 1),
         ("a: &x 1\n---\nb: *x\n", "undefined alias", 3, 4),
         ("a: 1\n键: b: c\n", "mapping values are not allowed", 2, 5),
         ("a:\n\tb: 1\n", "cannot start any token", 2, 1),
