@@ -32,21 +32,27 @@ export async function setTimeToLive(base, pane) {
   await ask({ title: t("Set TTL"), body: keyName(key), fields, answers: [{ text: t("Set"), kind: "primary", action: change }] });
 }
 
+/** The draft is read now, because the user may have continued to type while the rename was unconfirmed. */
+function moveDraft(source, key, revision, keepsEdits) {
+  const draft = drafts.get(source.key);
+  drafts.remove(source.key);
+  if (draft && keepsEdits) drafts.set(key, draft.revision === source.revision ? { ...draft, revision } : draft);
+}
+
 export const copyOrRename = (isCopy) => async (source, pane) => {
   const draft = drafts.get(source.key);
-  const answer = (text, kind, keepsDraft) => ({
+  const answer = (text, kind, keepsEdits) => ({
     text,
     kind,
     action: async ({ key }) => ({
       ...(await moveSteps(source, key, isCopy)),
       report({ revision }) {
-        if (!isCopy) drafts.remove(source.key);
-        if (keepsDraft) drafts.set(key, draft.revision === source.revision ? { ...draft, revision } : draft);
+        if (!isCopy) moveDraft(source, key, revision, keepsEdits);
         pane.go(key);
       },
     }),
   });
-  const answers = isCopy || !draft ? [answer(isCopy ? t("Copy") : t("Rename"), "primary", false)]
+  const answers = isCopy || !draft ? [answer(isCopy ? t("Copy") : t("Rename"), "primary", true)]
     : [answer(t("Rename and discard my edits"), "", false), answer(t("Rename and keep my edits"), "primary", true)];
   const unsaved = isCopy ? t("The copy gets the saved value. Your unsaved edits stay with the original key.")
     : t("This key has unsaved edits. The new key gets the saved value. Keep the edits in the editor, or discard them?");

@@ -51,7 +51,7 @@ export function effectOfAddingVoter(members) {
   const voters = members.filter(({ isLearner }) => !isLearner);
   const up = voters.filter((each) => (health.of(each.ID) ? isUp(health.of(each.ID)) : each.name)).length;
   const values = { up, voters: voters.length + 1, needed: Math.floor((voters.length + 1) / 2) + 1 };
-  const sentences = [t("Quorum would require {needed} of {voters} voters.", values), t("Available until the new member has started: {up}.", values)];
+  const sentences = [t("Quorum would require {needed} of {voters} voters.", values), t("Only {up} would be available until the new member starts.", values)];
   const spare = up - values.needed;
   if (spare < 0) sentences.push(t("The cluster loses its quorum, and rejects reads and writes until the new member runs. If that member cannot start, the cluster needs a recovery. A learner has no such risk."));
   else if (spare === 0) sentences.push(t("The failure of one more voter would stop the cluster."));

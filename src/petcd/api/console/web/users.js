@@ -5,7 +5,7 @@ import { call, permissionsOf, session } from "./api.js";
 import { bytesOf, endOf, show } from "./bytes.js";
 import { startAction } from "./dialogs.js";
 import { adminButton, fill, h } from "./dom.js";
-import { LoginError, nullIf } from "./errors.js";
+import { Code, LoginError, nullIf } from "./errors.js";
 import { may } from "./permissions.js";
 import {
   KINDS, addRole, addUser, deleteRole, deleteUser, disableAuth, enableAuth, grantPermission, grantRole, revokePermission, revokeRole, setPassword,
@@ -114,7 +114,11 @@ export class UsersPage {
 
 /** Load all users and roles for root, or only the current user's roles otherwise. */
 async function readAccounts() {
-  const { enabled = false } = (await call("v3/auth/status").catch(nullIf("denied"))) ?? { enabled: true }; // before etcd 3.7, only root may ask
+  const { enabled = false } = await call("v3/auth/status").catch((error) => {
+    // Before etcd 3.7, only root may ask. etcd 3.4 lacks the method.
+    if (error.code !== Code.PERMISSION_DENIED && error.code !== Code.UNIMPLEMENTED) throw error;
+    return { enabled: Boolean(session.name) };
+  });
   const list = (path, field) => call(path).then((response) => response[field] ?? [], nullIf("denied"));
   const names = (await list("v3/auth/user/list", "users")) ?? [session.name];
   const users = new Map(await Promise.all(names.map(async (name) => [name, (await call("v3/auth/user/get", { name })).roles ?? []])));
