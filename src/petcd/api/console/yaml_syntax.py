@@ -52,7 +52,7 @@ def _tag_of(scalar: yaml.ScalarEvent) -> str:
         return str(scalar.tag)
     if len(scalar.value) > _TYPED_KEY_LENGTH_MAX:
         return str(_RESOLVER.DEFAULT_SCALAR_TAG)
-    return str(_RESOLVER.resolve(yaml.ScalarNode, scalar.value, scalar.implicit))  # type: ignore[no-untyped-call]
+    return str(_RESOLVER.resolve(yaml.ScalarNode, scalar.value, scalar.implicit))
 
 
 def first_error(value: bytes) -> Generator[None, None, CheckYamlResponse]:
