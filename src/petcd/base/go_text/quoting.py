@@ -19,6 +19,8 @@ _NAMED: Final = {
     0x22: '\\"',
     0x5C: "\\\\",
 }
+# Most text needs only these escapes. The backslash is first, because the others add backslashes.
+_USUAL: Final = [(character, _NAMED[ord(character)]) for character in '\\"\n\r\t']
 _UNNAMED = {text[1]: chr(code) for code, text in _NAMED.items()}
 MESSAGE_CHARACTERS_MAX = 2048
 _DIGITS = {"x": 2, "u": 4, "U": 8}
@@ -33,8 +35,11 @@ class SyntaxFault(ValueError):
 def quote(value: bytes | str) -> str:
     """Return `value` as a double-quoted Go string literal."""
     text = value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else value
-    if text.isprintable():
-        return '"' + text.replace("\\", _NAMED[0x5C]).replace('"', _NAMED[0x22]) + '"'
+    usual = text
+    for character, escape in _USUAL:
+        usual = usual.replace(character, escape)
+    if usual.isprintable():
+        return f'"{usual}"'
     pieces, start = ['"'], 0
     for position in range(len(text)):
         if escape := _escape_of(ord(text[position])):

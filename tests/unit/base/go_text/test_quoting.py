@@ -67,7 +67,10 @@ def test_an_invalid_literal_is_rejected(literal: str) -> None:
 
 def test_the_shortcuts_agree_with_the_rule_for_each_character() -> None:
     chance = random.Random(1)
-    alphabets = ('a"\\ ü語😀', "a\n\0\x7f\x80\xa0\u2028\ud800\udc7f\udc80\udcff\udd00\U000e0001")
+    alphabets = (
+        'a"\\ ü語😀\n\r\tn',
+        "a\n\0\x7f\x80\xa0\u2028\ud800\udc7f\udc80\udcff\udd00\U000e0001",
+    )
     for _ in range(1000):
         raw = chance.randbytes(chance.randrange(20)).decode("utf-8", "surrogateescape")
         for alphabet in (alphabets[0], "".join(alphabets) + raw):

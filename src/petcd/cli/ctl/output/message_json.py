@@ -57,7 +57,11 @@ def message_json(message: Message, hex_ids: bool = False) -> str:
             pieces.append(",")
         pieces.append(member.opening)
         if member.is_list:
-            pieces += ("[", ",".join([_value_json(member, item, hex_ids) for item in value]), "]")
+            pieces.append("[")
+            for item in value:
+                pieces.append(_value_json(member, item, hex_ids))
+                pieces.append(",")
+            pieces[-1] = "]"
         else:
             pieces.append(_value_json(member, value, hex_ids))
         if member.closing:
@@ -82,4 +86,4 @@ def _value_json(member: _Member, value: Any, hex_ids: bool) -> str:
 
 def bytes_json(value: bytes) -> str:
     """Format bytes as a base64 JSON string."""
-    return '"' + b2a_base64(value, newline=False).decode("ascii") + '"'
+    return f'"{b2a_base64(value, newline=False).decode("ascii")}"'
