@@ -124,16 +124,17 @@ CONDITIONS: dict[str, Condition] = {
     "cannot check, merge or delete backup files": _BACKUP._replace(
         code="backup_cleanup_failing", advice="Correct the named file or directory.", until=""
     ),
-    "removed the oldest backup files early, because the disk is nearly full": Condition(
+    "removed the oldest backup files early, because of the size limit": Condition(
         "backup_shortened",
-        "To keep more history, enlarge the volume, or free space outside the backup directory.",
+        "To keep more history, enlarge the volume, free space outside the backup directory, or "
+        "raise --backup-max-bytes.",
         "setup",
         lasts_s=86_400,
         shows=("restorable_since",),
     ),
-    "the backup will pause, because its disk is too small for the retention": Condition(
+    "the backup will pause, because its size limit is too small for the retention": Condition(
         "backup_disk_filling",
-        "Enlarge the volume, or shorten or remove --backup-retention and restart the member.",
+        "Enlarge the volume, raise --backup-max-bytes, or shorten or remove --backup-retention.",
         lasts_s=900,
         shows=("full_in",),
     ),

@@ -21,8 +21,8 @@ from petcd.storage.backup.retention import expire, snapshot_age_ms
 from petcd.storage.backup.space import BackupSpace, Guarantee, Usage
 from petcd.storage.backup.writing import TimelineWriter
 
-SHORTENED: Final = "removed the oldest backup files early, because the disk is nearly full"
-FILLING: Final = "the backup will pause, because its disk is too small for the retention"
+SHORTENED: Final = "removed the oldest backup files early, because of the size limit"
+FILLING: Final = "the backup will pause, because its size limit is too small for the retention"
 WARNING_INTERVAL_S: Final = 600.0
 # Outlasts another program's temporary file. A member on the same disk waits this long for room.
 PATIENCE_S: Final = 15.0
