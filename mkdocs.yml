@@ -95,8 +95,7 @@ nav:
       - Upgrading: operating/upgrading.md
       - Migrate from etcd: operating/migration.md
       - Backups and snapshots: operating/backup.md
-      - Restore and undo: operating/restore.md
-      - Disaster recovery: operating/disaster-recovery.md
+      - Restore and recovery: operating/disaster-recovery.md
       - Data integrity: operating/integrity.md
       - Proxies: operating/proxies.md
       - DNS server: operating/dns.md
@@ -110,5 +109,4 @@ nav:
       - v2 API: reference/v2.md
       - Rollouts: reference/rollouts.md
       - Data directory: reference/data-directory.md
-      - Backup format: reference/backup-format.md
       - Performance: reference/performance.md

@@ -34,25 +34,25 @@ def test_members_are_bootstrapped_added_removed_and_restarted(tmp_path: Path) ->
         assert page.do("etcdctl --endpoints $ENDPOINTS member list").count("started") == 3
 
 
-def test_a_cluster_recovers_from_the_loss_of_one_two_and_all_members(tmp_path: Path) -> None:
-    with follow("operating/disaster-recovery.md", tmp_path) as page:
+def test_a_cluster_recovers_from_each_situation(tmp_path: Path) -> None:
+    replace = {"backup.log 2>&1 &": "backup.log 2>&1 & echo $! >run.pid"}
+    with follow("operating/disaster-recovery.md", tmp_path, replace) as page:
         page.start_cluster()
-        for next_disaster in "rm -r m2.etcd", "--backup-dir", None:
+        page.run_until("until grep -qs 'backing")
+        page.do("STARTED=$(cat run.pid)")
+        page.run_until("set-aside")
+        page.stop()
+        values = page.do("etcdctl --endpoints $ENDPOINTS get --prefix /app/")
+        assert values == "/app/color\ngood\n"
+        for next_disaster in "rm -r m2.etcd", "--backup-dir", "snapshot save":
             page.run_until(next_disaster)
             assert_three_members_have_one_hash(page)
         page.wait_for("[ $(ls -d backups/*/ | wc -l) -ge 2 ]")  # timelines
-
-
-def test_a_backup_is_restored_and_a_wrong_delete_is_undone(tmp_path: Path) -> None:
-    with follow("operating/restore.md", tmp_path) as page:
-        page.start_member("--backup-dir backups")
-        page.do("etcdctl put a b")
-        page.wait_for("petcd backup verify backups | grep matches")
-        page.run_until("petcd backup run")
-        page.stop()
-        page.start_cluster()
+        page.run_until("mv $name.etcd")
+        assert page.do("etcdctl del greeting") == "1\n"  # The restore must undo this write.
         page.run_until(None)
-        assert page.do("etcdctl --endpoints $ENDPOINTS get greeting") == "greeting\nhello\n"
+        assert_three_members_have_one_hash(page)
+        assert page.do("etcdctl get greeting") == "greeting\nhello\n"
 
 
 def test_a_nospace_alarm_is_cleared_by_compacting_or_by_raising_the_quota(tmp_path: Path) -> None:
@@ -76,11 +76,10 @@ def test_each_backup_method_works(tmp_path: Path) -> None:
         page.run_until("backup prune")
         page.do("curl -s 127.0.0.1:12379/metrics | grep '^petcd_backup_restorable_age_seconds '")
         page.wait_for("rsync -a --exclude '.*' --exclude '*.latest' backups/ /srv/etcd")
+        page.wait_for("petcd backup verify backups | grep matches")
         page.run_until("backup run")
         page.start("backing up changes")
         page.stop()
-        page.run_until("snapshot status")
-        assert page.do("etcdctl del greeting") == "1\n"  # The restore must undo this write.
         page.run_until("etcdctl backup")
         page.do("for name in m1 m2 m3; do stop_member $name; done; mv m1.etcd /var/lib/etcd")
         page.run_until("--force-new-cluster")

@@ -27,7 +27,7 @@ PAGES = {
     for path in sorted((DOCS / "operating").glob("*.md"))
     if path.name not in OTHER_PAGES
 }
-RUN_BY_LIFECYCLE = "\n## On installed hosts\n"  # the last section of disaster-recovery.md
+RUN_BY_LIFECYCLE = "\n## On installed hosts\n"  # of disaster-recovery.md, with all that follows
 FILES = "/etc/etcd/m1"
 # Whether doctor warns depends on the disk and the load of the machine that runs the test.
 DOCTOR = "petcd doctor -w json --skip disk,space --dial-timeout 20s --command-timeout 30s"
@@ -181,12 +181,6 @@ def test_no_block_exempts_a_command_for_a_running_cluster() -> None:
 # -- the pages -------------------------------------------------------------------------------------
 
 
-def restore(page: ProductionPage) -> None:
-    page.wait_for("petcd backup verify backups | grep matches")
-    page.run_until("until grep -qs 'backing")
-    page.do("STARTED=$(cat run.pid)")
-
-
 def authentication(page: ProductionPage) -> None:
     page.omit("openssl rand", "etcd --initial-root")  # The installation has set up root.
     page.cluster.operator.run(f"cp petcd-tls/root-password {WORK}")
@@ -264,17 +258,23 @@ def membership(page: ProductionPage) -> None:
 def backup(page: ProductionPage) -> None:
     page.run_until("backup prune")
     page.wait_for("cp -rT backups /srv/etcd")
+    page.wait_for("petcd backup verify backups | grep matches")
     page.run_until("backup run")
     page.start("backing up changes")
     page.stop()
-    page.run_until("start_member m1 12379 12380; start")
-    page.do("chown -R etcd: m?.etcd")
     page.omit("--force-new-cluster")
 
 
-# In the order of the run: restore.md reads the history that later pages compact.
+def recovery(page: ProductionPage) -> None:
+    page.run_until("until grep -qs 'backing")
+    page.do("STARTED=$(cat run.pid)")
+    page.run_until("set-aside")
+    page.stop()
+    page.run_until("start_member m1 12379 12380; start")
+    page.do("chown -R etcd: m?.etcd")
+
+
 STEPS: dict[str, Callable[[ProductionPage], None]] = {
-    "restore.md": restore,
     "authentication.md": authentication,
     "config-files.md": config_files,
     "dns.md": dns,
@@ -286,6 +286,7 @@ STEPS: dict[str, Callable[[ProductionPage], None]] = {
     "maintenance.md": maintenance,
     "cluster.md": membership,
     "backup.md": backup,
+    "disaster-recovery.md": recovery,
 }
 REPLACEMENTS = {
     "backup.md": {
@@ -294,7 +295,7 @@ REPLACEMENTS = {
     },
     "config-files.md": {"haproxy -c -f": "test -s", "systemctl reload haproxy": "echo"},
     "disaster-recovery.md": {
-        "after revision 2,": "after revision ...,",
+        "backup.log 2>&1 &": "backup.log 2>&1 & echo $! >run.pid",
         "is in m1.etcd": "is in .../m1.etcd",
     },
     "doctor.md": {
@@ -312,15 +313,14 @@ REPLACEMENTS = {
         f"--cert-file $ETCDCTL_CERT --key-file $ETCDCTL_KEY --peer-cert-file {FILES}/peer.pem "
         f"--peer-key-file {FILES}/peer.pem --peer-trusted-ca-file {FILES}/peer-ca.pem",
     },
-    "restore.md": {"backup.log 2>&1 &": "backup.log 2>&1 & echo $! >run.pid"},
     "tls.md": {
         "init --member": "init --data-dir /root --member",
         ":12379": ":2389",
         "10.0.0.8": "10.0.0.1",
     },
 }
-# backup.md is last, because its snapshot restore leaves two unrelated timelines in the backup.
-ORDER = sorted(STEPS | PAGES, key=lambda name: name == "backup.md")
+# The last page's snapshot restore leaves two unrelated timelines in the backup.
+ORDER = sorted(STEPS | PAGES, key=lambda name: name == "disaster-recovery.md")
 
 
 @pytest.mark.parametrize("name", [name for name in ORDER if examples(PAGES[name])])

@@ -34,7 +34,7 @@ from petcd.tools.recover.choice import Source
 from petcd.tools.recover.copies import Backup, Copies, Log
 
 _BY_HAND = (
-    'The page "Disaster recovery" (docs/operating/disaster-recovery.md) has the steps by hand.'
+    'The page "Restore and recovery" (docs/operating/disaster-recovery.md) has the steps by hand.'
 )
 
 
