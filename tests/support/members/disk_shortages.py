@@ -117,7 +117,7 @@ def draw(seed: int) -> Case:
         has_quota=seed % 4 != 0,
         has_backup=random.random() < 0.3,
         link=random.choice(("", CUT, HELD)) if members > 1 else "",
-        key_padding_bytes=random.choice((0, 0, 4100)) if value_bytes == 4100 else 0,
+        key_padding_bytes=random.choice((0, 0, 4000)) if value_bytes == 4100 else 0,
     )
 
 
@@ -229,7 +229,7 @@ class Trial:
             numbers = random.sample(range(writer, self._key_count, WRITERS), count)
             prefixes, padding = self._prefixes, b"k" * self._case.key_padding_bytes
             keys = [b"%s%d%s" % (prefixes[n // 2 % len(prefixes)], n, padding) for n in numbers]
-            values = {key: random.randbytes(self._value_bytes) for key in keys}
+            values = {key: random.randbytes(self._value_bytes - len(padding)) for key in keys}
             puts = [kv.PutRequest(key=key, value=value) for key, value in values.items()]
             request = kv.TxnRequest(success=[kv.RequestOp(request_put=put) for put in puts])
             try:
@@ -289,11 +289,13 @@ class Trial:
         self._start_writers()
 
     async def _deny_snapshot(self, member: Server) -> None:
+        await self._stop_writers()
         fill(self._disks[member][0], KEYS_BYTES // 4)
         self._unserving = [member]
         member.spawn()
         log = member.folder / "log"
         await self._wait(lambda: "STALLED" in log.read_text(), lambda: "the snapshot has fitted")
+        self._start_writers()
 
     def _break_link(self, followers: list[Server]) -> None:
         """Any link of a minority may break. Otherwise, the leader keeps its links."""

@@ -188,3 +188,15 @@ def test_the_alarm_of_a_member_that_has_exited_clears(in_memory_cluster):
     cluster.stop(named.name)
     other.store.is_low = False
     cluster.run_until(lambda: not has_alarm(cluster), 2 * ALARM_PAUSE_S)
+
+
+def test_a_snapshot_that_the_transport_cannot_save_stalls_a_member_until_it_is_reached(
+    in_memory_cluster,
+):
+    cluster, leader, follower, _ = started(in_memory_cluster)
+    follower.engine.replication.mailbox.snapshot_refused(follower.member.committed_index + 1)
+    cluster.run(1.0)
+    assert leader.engine.runtime.disks.responding[follower.id].state is STALLED
+    cluster.put(leader.name, b"key", b"")
+    cluster.run(1.0)
+    assert not leader.engine.runtime.disks.has_full_disk

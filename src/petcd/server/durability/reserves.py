@@ -60,7 +60,7 @@ class Reserves:
         self._due_bytes = 0  # the size of the data that causes the next check
         self._checks = 0  # since the last allocation
         self._refused_index = 0  # of the last snapshot that did not fit
-        self._warned_s: float | None = None
+        self._warned, self._warned_s = DiskState.OK, 0.0
 
     def snapshot_refused(self, index: int) -> None:
         """Record that the leader's snapshot at `index` did not fit on the disk."""
@@ -112,12 +112,12 @@ class Reserves:
         self._is_keeping = False
 
     def _warn(self) -> None:
-        now_s, warned_s = self._tasks.now_s(), self._warned_s
-        if self.state == DiskState.OK:
-            if warned_s is not None:
-                self._warned_s = None
+        state, now_s = self.state, self._tasks.now_s()
+        if state == DiskState.OK:
+            if self._warned != state:
                 end_condition(self._log, _FULL)
-        elif warned_s is None or now_s - warned_s >= WARNING_INTERVAL_S:
-            self._warned_s, advice = now_s, _SNAPSHOT_ADVICE if self._lacks_snapshot else _ADVICE
-            size_bytes = self._backend.size()
-            self._log.warn(_FULL, state=self.state.name, file_bytes=size_bytes, advice=advice)
+            self._warned = state
+        elif state > self._warned or now_s - self._warned_s >= WARNING_INTERVAL_S:
+            self._warned, self._warned_s = state, now_s
+            advice = _SNAPSHOT_ADVICE if self._lacks_snapshot else _ADVICE
+            self._log.warn(_FULL, state=state.name, file_bytes=self._backend.size(), advice=advice)

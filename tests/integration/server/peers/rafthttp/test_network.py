@@ -354,6 +354,7 @@ def test_a_receiver_with_a_full_disk_rejects_a_snapshot_early_and_stays_connecte
         told = dict(a.log.lines)["failed to send database snapshot"]
         assert "No space left on device" in str(told["error"])
         assert b.log.has("failed to save incoming database snapshot")
+        assert b.news.refused_snapshots == [snapshot_message().snapshot.metadata.index]
         peer = a.network.peer(B)
         assert peer is not None and peer.status.active
 
