@@ -507,7 +507,7 @@ def test_a_frozen_member_is_not_assumed_lost(scheme, monkeypatch):
 def test_a_member_without_a_member_list_must_report_its_log(
     cluster_id, member_id, index, expected, monkeypatch
 ):
-    client = Peers(monkeypatch, peers)
+    client = Peers(monkeypatch)
     monkeypatch.setattr(peers, "_accepts", AsyncMock(return_value=True))
     client.serve_members(2, [])
     state = {"cluster_id": cluster_id, "member_id": member_id}
@@ -520,7 +520,7 @@ def test_a_member_without_a_member_list_must_report_its_log(
 
 @pytest.mark.parametrize(("reports", "expected"), [(True, "REPAIRING"), (False, "UNKNOWN")])
 def test_a_repairing_member_must_report_its_log(reports, expected, monkeypatch):
-    client = Peers(monkeypatch, peers)
+    client = Peers(monkeypatch)
     monkeypatch.setattr(peers, "_accepts", AsyncMock(return_value=True))
     client.serve(f"{url(2)}/members", b"this member is repairing its corrupt database\n", 503)
     report = MemberReport(position=PositionReport(term=2, index=50, is_repairing=True))

@@ -59,7 +59,7 @@ class StoredMember:
         for info in infos(*range(1, size + 1)):
             self.membership.add(info)
         self.log = Log(9, 2)
-        timeline = SimpleNamespace(lineage=lambda: LINEAGE, replaced=frozenset)
+        timeline = SimpleNamespace(lineage=lambda: LINEAGE, replaced=lambda _: frozenset())
         timeline.rejects = lambda member_id, lineage: lineage == OTHER
         self.store = SimpleNamespace(revision=5)
         self.applier = SimpleNamespace(timeline=timeline)

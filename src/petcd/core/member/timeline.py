@@ -169,9 +169,10 @@ class Timeline:
         cluster_id, _, *ended = self._recovery()
         self._put_ids(RECOVERED_KEY, [cluster_id, True, *ended])
 
-    def replaced(self) -> frozenset[int]:
+    def replaced(self, has_unapplied_write: bool = False) -> frozenset[int]:
         """Return the timelines whose members must stop, because their recovery is in use."""
-        return frozenset(() if self.awaits_write() else self._recovery()[2:])
+        is_in_use = has_unapplied_write or not self.awaits_write()
+        return frozenset(self._recovery()[2:] if is_in_use else ())
 
     def _recovery(self) -> list[int]:
         """A cluster that was restored from a snapshot has the row of its source."""

@@ -130,7 +130,7 @@ class IdentityReview:
         try:
             if self._directory is not None:
                 update_record(self._directory, removed_id=self._member.id, removed_by=(url,))
-        except OSError as failure:
+        except (OSError, DataUnusable) as failure:
             self._end(failure)
         else:
             self._end(MemberRemoved())
@@ -255,7 +255,7 @@ class IdentityReview:
     def _carry_out(self, decision: Decision, found: Survey) -> Decision:
         try:
             error = exit_error(decision, self._local(), found, self._directory)
-        except OSError as failure:
+        except (OSError, DataUnusable) as failure:
             error = failure
         if error is not None:
             self._end(error)

@@ -49,16 +49,16 @@ def from_files(config: ServerConfig, data: Data, data_dir: DataDir, log: Logger)
 
 def from_member(config: ServerConfig, data: Data, member: Member) -> Local:
     """Describe a member whose data is loaded, as it is now."""
-    log, fork = member.log, member.fork
+    log, fork, written = member.log, member.fork, last_write(member.log)
     unapplied = log.between(member.applied_index, log.last)
     return from_membership(config, data, member.membership, unapplied)._replace(
         timeline_id=member.timeline_id,
         lineage=member.applier.timeline.lineage(),
-        replaces=member.applier.timeline.replaced(),
+        replaces=member.applier.timeline.replaced(written[1] > member.applied_index),
         forced_out=fork.removed if fork else (),
         term=member.term,
         last_index=log.last,
-        last_write=fork.last_write if fork else last_write(log),
+        last_write=fork.last_write if fork else written,
         has_writes=may_have_writes(log, member.store.revision),
     )
 

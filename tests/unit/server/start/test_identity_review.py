@@ -368,6 +368,6 @@ async def test_a_member_stops_once_the_recovery_of_its_own_cluster_is_in_use(
 @in_virtual_time
 async def test_a_recovered_member_that_is_in_use_does_not_yield_to_its_old_cluster(peers, replaces):
     running = Running(1)
-    running.member.applier.timeline.replaced = lambda: frozenset(replaces)
+    running.member.applier.timeline.replaced = lambda _: frozenset(replaces)
     peers.reports[JOIN_URL] = led(2, cluster_id=8, timeline_id=OTHER.timeline)
     assert await running.endings() == [DataUnusable] * (not replaces)
