@@ -123,6 +123,13 @@ async def reconnect(m: Member) -> None:
         await client.stay_logged_in("app")
 
 
+async def log_out(m: Member) -> None:
+    with ExitStack() as cleanup:
+        client = await connect(m.server, m.app.traffic, cleanup)
+        await client.log_in("app")
+        await client.http("POST", BY_NAME["Console/Logout"].routes[0], "{}")
+
+
 async def pass_lock(m: Member) -> None:
     """Release the contended lock, and make its holder the last waiter."""
     holder = (await m.app.call("KV/Range", **prefix(LOCK + b"/"), **OLDEST)).kvs[0]
@@ -291,6 +298,11 @@ REQUESTS: dict[str, Run] = {
     "Console CheckYaml": as_json("Console/CheckYaml", value=b"a: 1"),
     "Console Children": as_json("Console/Children", **PAGE, prefix=APP, separator=b"/"),
     "Console Search": as_json("Console/Search", **PAGE, text=b"quiet"),
+    "Console Logout": log_out,
+    "Console FindRecipes": as_json("Console/FindRecipes", **prefix(QUIET)),
+    "Console ShowRecipe": as_json("Console/ShowRecipe", kind="queue", name=b"/queue"),
+    "Console Jobs": as_json("Console/Jobs", queue=b"/queue"),
+    "Console ChangeJob": as_json("Console/ChangeJob", queue=b"/queue", id=b"job"),
     "JSON page": as_json("KV/Range", **PAGE),
     **{f"GET {path}": http("GET", path) for path in PATHS},
     "v2 set, delete": in_order(

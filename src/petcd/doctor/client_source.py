@@ -109,7 +109,7 @@ class ClientSource:
     `tls` is for gRPC, and `page_tls` for HTTP/1.1. `metadata` is sent with every call, and may hold
     a token. With `login`, which is a user name and a password, the source gets a token itself.
     With `reports_outage`, a cluster without a leader, where no login can succeed, is surveyed from
-    its open pages. A console must not set it: its visitors may have no access to those pages.
+    its open pages. Do not set it for a caller who may have no access to those pages.
     """
 
     def __init__(

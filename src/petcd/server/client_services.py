@@ -11,8 +11,10 @@ from functools import partial
 
 from petcd.api.console.audit_page import AuditPage
 from petcd.api.console.doctor import Examinations
+from petcd.api.console.logout import log_out
 from petcd.api.console.lookups import Lookups
 from petcd.api.console.members import OtherMembers, move_leader
+from petcd.api.console.recipes import Recipes
 from petcd.api.console.routes import ConsoleRoutes
 from petcd.api.console.samples import Samples
 from petcd.api.console.yaml_check import check_yaml
@@ -121,6 +123,7 @@ class ClientServices:
         self.router = self._v3(watches, observations)
         for method in self.router.methods():
             method.on_failure = rejected
+        self._recipes = Recipes(self.router)
         self.after_cycle = gate.refresh
         self.after_change = [watches.refresh, observations.refresh, self._takes.refresh]
         self.v2: Handler | None = None
@@ -148,6 +151,7 @@ class ClientServices:
         self._engine.watches.listeners.v2.close()
         self.queues.close()
         self._takes.close()
+        self._recipes.stop()
         if self._gateway is not None:
             self._gateway.close(reason)
 
@@ -161,6 +165,9 @@ class ClientServices:
         LockService(self.queues).register(router)
         ElectionService(self.queues, observations).register(router)
         router.serve(rpcs.USAGE, Usage=self._storage.handler, Top=self.top.handler)
+        # `petcd console` logs out over gRPC, even if this member's console is disabled.
+        host = self._engine.runtime
+        serve_unary(router, host.tasks, rpcs.CONSOLE, Logout=partial(log_out, host))
         return intercepted(router, self._interceptors)
 
     def _v2_endpoints(self) -> V2Endpoints:
@@ -195,6 +202,7 @@ class ClientServices:
         router, lookups = Router(), Lookups(host)
         router.serve(rpcs.USAGE, Usage=self._storage.handler)
         HistoryService(host).register(router)
+        self._recipes.register(router)
         router.serve(rpcs.CONSOLE, Top=self.top.handler, Doctor=doctor.handle)
         serve_unary(
             router,
@@ -203,6 +211,7 @@ class ClientServices:
             Children=lookups.children,
             Search=lookups.search,
             CheckYaml=check_yaml,
+            Logout=partial(log_out, host),
             Members=OtherMembers(host, self._ask_statuses).show,
             MoveLeader=partial(move_leader, host),
             Samples=samples.show,

@@ -314,7 +314,8 @@ USAGE: Final = _service(
     Top=(usage.TopRequest, usage.TopResponse,
         UNARY, READ, USER, LIMITED, REJECTED, AUDITED, VOTER, NORMAL, []),
 )  # fmt: skip
-# gRPC clients can call only `CONSOLE_OVER_GRPC`. Open consoles poll the unaudited methods.
+# gRPC clients can call only Logout and `CONSOLE_OVER_GRPC`. Open consoles poll the unaudited
+# methods. The methods on recipes send KV requests as the caller, which are checked and audited.
 # MoveLeader also works on a follower. Only `petcd console` serves Defragment, because a member
 # cannot call another member on behalf of a user.
 CONSOLE: Final = _service(
@@ -339,6 +340,16 @@ CONSOLE: Final = _service(
         UNARY, READ, USER, LIMITED, REJECTED, UNAUDITED, ANY, NORMAL, ["/console/api/check-yaml"]),
     AuditLog=(console.AuditLogRequest, console.AuditLogResponse,
         UNARY, READ, ROOT, LIMITED, REJECTED, AUDITED, ANY, NORMAL, ["/console/api/audit-log"]),
+    Logout=(console.LogoutRequest, console.LogoutResponse,
+        UNARY, READ, USER, EXEMPT, REJECTED, AUDITED, ANY, NORMAL, ["/console/api/logout"]),
+    FindRecipes=(console.FindRecipesRequest, console.FindRecipesResponse,
+        UNARY, READ, USER, LIMITED, REJECTED, UNAUDITED, VOTER, NORMAL, ["/console/api/recipes"]),
+    ShowRecipe=(console.Recipe, console.RecipeState,
+        UNARY, READ, USER, LIMITED, REJECTED, UNAUDITED, VOTER, NORMAL, ["/console/api/recipe"]),
+    Jobs=(console.JobsRequest, console.JobsResponse,
+        UNARY, READ, USER, LIMITED, REJECTED, UNAUDITED, VOTER, NORMAL, ["/console/api/jobs"]),
+    ChangeJob=(console.ChangeJobRequest, console.ChangeJobResponse,
+        UNARY, WRITE, USER, LIMITED, REJECTED, AUDITED, VOTER, NORMAL, ["/console/api/change-job"]),
 )  # fmt: skip
 CONSOLE_OVER_GRPC: Final = (CONSOLE["Samples"].path, CONSOLE["AuditLog"].path)
 """`petcd console` calls these, because a certificate identifies no user on a JSON route."""

@@ -194,7 +194,9 @@ class World:
         """Keys and leases as the table has them, with auth enabled."""
         if not self.users.enabled:
             self.call("Auth/AuthEnable", a.AuthEnableRequest())
-            self._tokens |= {name: self._log_in(name) for name in (READER, WRITER, ROOT)}
+        for name in (READER, WRITER, ROOT):
+            if self._tokens[name] not in self.users.tokens._tokens:  # or the user has logged out
+                self._tokens[name] = self._log_in(name)
         leases = self.running.server.engine.member.lessor
         for lease_id in {5, 6}.difference(leases.leases()):
             self.call("Lease/LeaseGrant", LeaseGrantRequest(ID=lease_id, TTL=600), ROOT)

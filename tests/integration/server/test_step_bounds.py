@@ -134,6 +134,11 @@ CONSOLE: dict[str, type[Message]] = {
     "/console/api/changes": ChangesRequest,
     "/console/api/top": TopRequest,
     "/console/api/audit-log": console.AuditLogRequest,
+    "/console/api/logout": console.LogoutRequest,
+    "/console/api/recipes": console.FindRecipesRequest,
+    "/console/api/recipe": console.Recipe,
+    "/console/api/jobs": console.JobsRequest,
+    "/console/api/change-job": console.ChangeJobRequest,
 }
 EVERY_KEY = b'"key":"AA==","range_end":"AA=="'
 Http = tuple[str, str, bytes]
@@ -144,6 +149,7 @@ ROUTES: dict[str, list[Http]] = {
     "/v3/lease/timetolive": [("POST", "", b'{"ID":"1","keys":true}')],
     "/v3/keys": [("GET", "/%2Fk%2F?prefix", b""), ("PUT", "/a", bytes(LARGE_BYTES // 2))],
     "/console/api/children": [("POST", "", b"{%b}" % EVERY_KEY)],
+    "/console/api/recipes": [("POST", "", b"{%b}" % EVERY_KEY)],
     "/console/api/search": [
         ("POST", "", b'{%b,"text":"eno=","in_values":%b}' % (EVERY_KEY, flag))
         for flag in (b"true", b"false")

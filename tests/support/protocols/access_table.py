@@ -20,9 +20,14 @@ from petcd.wire import maintenance as m
 from petcd.wire.codec import Message
 from petcd.wire.console import (
     AuditLogRequest,
+    ChangeJobRequest,
     CheckYamlRequest,
     ChildrenRequest,
+    FindRecipesRequest,
+    JobsRequest,
+    LogoutRequest,
     MembersRequest,
+    Recipe,
     SamplesRequest,
     SearchRequest,
 )
@@ -256,6 +261,7 @@ AUTH = (
 CONSOLE_OVER_GRPC = (
     Row("Console/AuditLog", AuditLogRequest(), ONLY_ROOT),
     Row("Console/Samples", SamplesRequest(), USERS),
+    Row("Console/Logout", LogoutRequest(), USERS),
 )
 RPCS = (*KEYS, *COMPARISONS, *OTHERS, *AUTH, *CONSOLE_OVER_GRPC)
 # Those of the console, which have a path and nothing else.
@@ -267,6 +273,14 @@ CONSOLE = (
     Row("Console/Children", ChildrenRequest(range_end=BEHIND, prefix=b"w/"), ONLY_ROOT),
     Row("Console/Search", SearchRequest(range_end=BEHIND), ONLY_ROOT),
     Row("Console/Search", SearchRequest(key=b"a", in_values=True), (READER, ROOT)),
+    Row("Console/FindRecipes", FindRecipesRequest(key=b"w/", range_end=b"w0"), READERS),
+    Row("Console/FindRecipes", FindRecipesRequest(key=b"a"), (READER, ROOT)),
+    *(
+        Row("Console/ShowRecipe", Recipe(kind=kind, name=b"w/name"), READERS)
+        for kind in ("lock", "read-write lock", "queue", "service")
+    ),
+    Row("Console/Jobs", JobsRequest(queue=b"w/queue"), READERS),
+    Row("Console/ChangeJob", ChangeJobRequest(queue=b"w/queue", id=b"job"), READERS),
     Row("Console/CheckYaml", CheckYamlRequest(value=b"a: 1"), USERS),
     Row("Console/Doctor", DoctorRequest(), USERS),
     Row("Console/Members", MembersRequest(), USERS),
@@ -284,6 +298,8 @@ JSON_PATHS |= {
         *(("doctor", "Doctor"), ("check-yaml", "CheckYaml")),
         *(("audit-log", "AuditLog"), ("members", "Members")),
         *(("samples", "Samples"), ("move-leader", "MoveLeader")),
+        *(("recipes", "FindRecipes"), ("recipe", "ShowRecipe"), ("logout", "Logout")),
+        *(("jobs", "Jobs"), ("change-job", "ChangeJob")),
     )
 }
 

@@ -9,6 +9,9 @@
     samples       keeps the last hour of a member's rates, latencies and sizes
     yaml_syntax   finds the first error in a YAML text, without I/O
     yaml_check    serves that check to the editor
+    logout        invalidates the caller's token
+    recipes       reports locks, queues and services, and cancels or revives a job
+    caller_channel  runs the client library for `recipes`, as the caller
     routes        the HTTP routes under /console
     forwarding    forwards console and v3 requests to a remote cluster, for `petcd console`
     local_users   finds the user of this machine who opened a connection

@@ -18,7 +18,7 @@ from petcd.api.errors import CallError
 from petcd.api.json_gateway.routes import PREFIX
 from petcd.api.tasks import Promise, Tasks
 from petcd.api.usage.range_walk import RangeWalk
-from petcd.api.v3.inner_calls import InnerCall, error_status, inner_call
+from petcd.api.v3.inner_calls import InnerCall, inner_call
 from petcd.api.v3.unary import (
     serve_unary,
 )
@@ -34,9 +34,12 @@ from petcd.wire.console import (
     AuditLogRequest,
     AuditLogResponse,
     DefragmentMemberRequest,
+    LogoutRequest,
+    LogoutResponse,
     MembersRequest,
     MembersResponse,
 )
+from petcd.wire.history import CHANGES
 from petcd.wire.kv import RangeResponse
 from petcd.wire.maintenance import (
     DefragmentRequest,
@@ -46,9 +49,11 @@ from petcd.wire.maintenance import (
     StatusRequest,
     StatusResponse,
 )
+from petcd.wire.take import NOW
 from petcd.wire.usage import TOP, USAGE, UsageRequest, UsageResponse
 
 SAMPLES: Final = rpcs.CONSOLE["Samples"].path
+LOGOUT: Final = rpcs.CONSOLE["Logout"].path
 AUDIT_LOG: Final = rpcs.CONSOLE["AuditLog"].path
 STATUS_TIMEOUT_S: Final = 4.0
 """How long a member has to accept a connection and return its status. This is slightly longer than
@@ -73,14 +78,13 @@ def forwarded(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding], tasks:
     read = partial(forward, RANGE)
     statuses = partial(_query_statuses, each, tasks)
     router.serve(rpcs.CONSOLE, Top=partial(forward, TOP), Samples=partial(forward, SAMPLES))
-    serve_unary(
-        router, tasks, rpcs.USAGE, status=error_status, Usage=partial(remote_usage, forward)
-    )
+    router.serve(rpcs.HISTORY, Changes=partial(forward, CHANGES))
+    router.serve(rpcs.CLAIMS, Now=partial(forward, NOW))
+    serve_unary(router, tasks, rpcs.USAGE, Usage=partial(remote_usage, forward))
     serve_unary(
         router,
         tasks,
         rpcs.CONSOLE,
-        status=error_status,
         Children=partial(_read_all, read, children),
         Search=partial(_read_all, read, search),
         CheckYaml=check_yaml,
@@ -88,8 +92,24 @@ def forwarded(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding], tasks:
         Members=partial(_show_members, statuses),
         MoveLeader=partial(_move_leader, statuses),
         Defragment=partial(_defragment, statuses),
+        Logout=partial(_log_out, [forwarding, *each]),
     )
     return router
+
+
+async def _log_out(
+    forwarders: Sequence[GrpcForwarding], call: Any, request: LogoutRequest
+) -> LogoutResponse:
+    """Log out through the first member that has the method, which etcd and 0.7.0 lack."""
+    for forwarder in forwarders:
+        try:
+            body = await inner_call(call, partial(_pass_on, forwarder, LOGOUT), request)
+        except CallError as error:
+            if error.code not in (UNIMPLEMENTED, UNAVAILABLE):
+                raise
+        else:
+            return LogoutResponse.decode(body)
+    return LogoutResponse()
 
 
 async def _read_audit_log(

@@ -36,6 +36,7 @@ from petcd.api.console.doctor import MEMBER_TIMEOUT_S, Examinations
 from petcd.api.console.files import PROTECTION, protection
 from petcd.api.console.forwarding import forwarded
 from petcd.api.console.local_users import own_users, socket_owner
+from petcd.api.console.recipes import Recipes
 from petcd.api.console.routes import PREFIX, ConsoleRoutes
 from petcd.api.interceptors import intercepted
 from petcd.api.json_gateway.calls import BY_GATEWAY, json_bytes_max
@@ -111,7 +112,7 @@ class Standalone:
         """After `start`, the user of the requests without a login."""
         self._browser_host = ""
         self._ips: set[str] = set()
-        self._is_personal = self._knows_owners = False
+        self._is_local = self._is_personal = self._knows_owners = False
         self._dial_timeout_s = dial_timeout_s
         self._is_read_only = is_read_only
         self._urls = [
@@ -152,8 +153,10 @@ class Standalone:
         each = [self._forwarding_to([url]) for url in self._urls]
         tasks = Tasks(loop, _raise)  # It runs only handlers, whose errors are never fatal.
         router = forwarded(self._forwarding_to(self._urls), each, tasks)
-        doctor = remote_doctor(self._endpoints, self._tls, self._metadata_of)
+        doctor = remote_doctor(self._endpoints, self._tls, self._metadata_of, self._is_operator)
         router.serve(rpcs.CONSOLE, Doctor=doctor.handle)
+        self._recipes = Recipes(router)
+        self._recipes.register(router)
         router = intercepted(router, [reading_only if self._is_read_only else None])
         self._gateway = JsonGateway(router, loop, MESSAGE_BYTES_MAX)
         pages = self._pages = OriginPolicy(hosts=(self._host,))
@@ -172,7 +175,8 @@ class Standalone:
 
     async def _listen(self, listener: Listener) -> None:
         ip, self._port = await listener.start(self._host, self._port)
-        self._is_personal = self.common_name is not None and ip_address(ip).is_loopback
+        self._is_local = ip_address(ip).is_loopback
+        self._is_personal = self.common_name is not None and self._is_local
         if not self._is_personal:
             return
         # Clients resolve a name themselves, perhaps to an address where another user listens.
@@ -219,6 +223,7 @@ class Standalone:
         if self._listener is None:
             return
         self._gateway.close("the console is stopping")
+        self._recipes.stop()
         await self._listener.stop(STOP_GRACE_S)
         await self._connections.stop()
 
@@ -253,6 +258,12 @@ class Standalone:
             self._routes.handle(request, respond)
         else:
             self._plain.handle(request, respond, PROTECTION)
+
+    def _is_operator(self, request: HttpRequest) -> bool:
+        """Return whether the sender started this console, and so could run `petcd doctor`."""
+        if self.user and self._is_from_reused_origin(request):
+            return False
+        return self._is_local and _has_key(request, self._key)
 
     def _is_from_reused_origin(self, request: HttpRequest) -> bool:
         """Return whether a browser may have sent the request to another host than the random one.
@@ -337,11 +348,13 @@ def remote_doctor(
     endpoints: Sequence[Endpoint],
     tls: ClientTls | None,
     convert: Callable[[Iterable[Field]], list[Field]],
+    is_operator: Callable[[HttpRequest], bool],
 ) -> Examinations:
     """Return the handler of the Doctor method in `petcd console`.
 
     The method examines the cluster through the client URLs, as the page's user. `convert` returns
-    the metadata for the members.
+    the metadata for the members. Without a leader nobody can log in, so a request that
+    `is_operator` then gets the report of the members' open pages.
     """
     page_tls = None if tls is None else tls.with_protocol("http/1.1")
     auth: bool | None = None
@@ -361,6 +374,7 @@ def remote_doctor(
             page_tls=page_tls,
             timeouts=Timeouts(MEMBER_TIMEOUT_S, MEMBER_TIMEOUT_S),
             metadata=tuple(convert(call.head.fields)),
+            reports_outage=is_operator(call.engine),
         )
         async with aclosing(source):
             return await examine(source, options)

@@ -94,19 +94,25 @@ class Search:
     """The state of one console search. It checks whether keys or values contain the search text,
     and collects the matches in `response`."""
 
-    __slots__ = ("_any_case", "_in_values", "_text", "limit", "response")
+    __slots__ = ("_any_case", "_folded", "_in_values", "_text", "limit", "response")
 
     def __init__(self, request: SearchRequest) -> None:
         self.response = SearchResponse()
         self._text = request.text
-        small, capital = request.text.lower(), request.text.upper()
+        text = _decode(request.text)
         # A search text that is all lowercase is matched case-insensitively.
-        self._any_case = request.text == small != capital
+        self._any_case = text == text.lower() != text.upper()
+        self._folded = "" if text.isascii() else text.casefold()
         self._in_values = request.in_values
         self.limit = bounded(request.limit, FOUND_MAX)
 
     def find_in(self, data: bytes) -> int:
         """Return the offset of the search text in `data`, or -1 if it does not occur."""
+        if self._any_case and self._folded:
+            folded = _decode(data).casefold()
+            at = folded.find(self._folded)
+            # Folding changes the length of a few letters, which only shifts the excerpt.
+            return at if at < 0 else len(folded[:at].encode(errors="surrogateescape"))
         return (data.lower() if self._any_case else data).find(self._text)
 
     def scan(self, pairs: Iterable[tuple[bytes, bytes]]) -> bool:
@@ -120,12 +126,25 @@ class Search:
             response.looked_at += 1
             at = self.find_in(value if self._in_values else key)
             if at >= 0:
-                around = slice(max(0, at - EXCERPT_BYTES), at + len(self._text) + EXCERPT_BYTES)
-                response.found.append(Found(key=key, excerpt=value[around]))
+                start = _character_start(value, max(0, at - EXCERPT_BYTES))
+                end = _character_start(value, at + len(self._text) + EXCERPT_BYTES)
+                response.found.append(Found(key=key, excerpt=value[start:end]))
                 if len(response.found) == self.limit:
                     response.next_key = key + b"\0"
                     return True
         return False
+
+
+def _decode(data: bytes) -> str:
+    return data.decode(errors="surrogateescape")
+
+
+def _character_start(data: bytes, offset: int) -> int:
+    """Move an offset back to the start of its UTF-8 character, which has at most four bytes."""
+    at = offset
+    while 0 < at < len(data) and offset - at < 3 and data[at] & 0xC0 == 0x80:
+        at -= 1
+    return at
 
 
 def search(request: SearchRequest) -> Walk[SearchResponse]:

@@ -1,4 +1,4 @@
-"""Cancels open watches whose user has lost read permission, or has got a new password.
+"""Cancels open watches whose user has lost read permission, got a new password or logged out.
 
 After each revocation of access, the member rechecks all watches in batches, and serves other
 requests between the batches. A watch that is no longer permitted gets a `canceled` response with
@@ -21,7 +21,7 @@ from petcd.api.service_host import Host
 from petcd.api.v3.credentials import token_of
 from petcd.base import steps
 from petcd.core.auth import AuthError, Identity
-from petcd.core.auth.errors import PermissionDenied
+from petcd.core.auth.errors import InvalidToken, PermissionDenied
 from petcd.core.mvcc.watch.stream import WatchStream
 from petcd.transport.http2.call import Call
 from petcd.wire.watch import WatchCreateRequest
@@ -70,6 +70,8 @@ class WatchPermissions:
         if not self._users.enabled:
             return ""
         try:
+            if self._users.tokens.is_revoked((token_of(call) or b"").decode("utf-8", "replace")):
+                raise InvalidToken
             # Find the user who opened the stream. That user is normally in `call.identity`. When
             # the client creates another watch, the user is moved to `call.context` until the
             # client's token has been validated again.

@@ -14,7 +14,8 @@ Current etcd releases end the token with the index of the previous entry instead
 both forms, so that a client can use one token with petcd and etcd members.
 
 A token expires `ttl_s` seconds after its last use. Changing a password or deleting a user
-invalidates that user's tokens. Disabling authentication invalidates all tokens.
+invalidates that user's tokens. Disabling authentication invalidates all tokens. A logout
+invalidates one token.
 
 Unlike in etcd, an open stream is a continuous use of its token on the member that serves it: a
 client cannot replace the token of a stream. etcd's TTL removes the tokens that clients have
@@ -61,6 +62,8 @@ class SimpleTokens:
         # The number of open streams by token, in the form that the client sent. A lagging member
         # may learn of a token only after its stream has opened.
         self._streams: dict[str, int] = {}
+        # The tokens in `_streams` whose users have logged out.
+        self._revoked: set[str] = set()
 
     def __len__(self) -> int:
         return len(self._tokens)
@@ -109,6 +112,19 @@ class SimpleTokens:
         self._streams[token] -= 1
         if not self._streams[token]:
             del self._streams[token]
+            self._revoked.discard(token)
+
+    def revoke(self, token: str) -> bool:
+        """Invalidate a token, given in either form. Return whether it has an open stream."""
+        own = token if token in self._tokens else _with_index_moved(token, 1)
+        self._tokens.pop(own, None)
+        held = [each for each in (token, own, etcd_form(own)) if each in self._streams]
+        self._revoked.update(held)
+        return bool(held)
+
+    def is_revoked(self, token: str) -> bool:
+        """Return whether the user of an open stream's token has logged out."""
+        return token in self._revoked
 
     def _is_held(self, token: str) -> bool:
         return token in self._streams or etcd_form(token) in self._streams

@@ -434,6 +434,9 @@ class Applier:
 
     def _authenticate(self, body: bytes, index: int) -> Outcome:
         request = InternalAuthenticateRequest.decode(body)
+        if not request.name:
+            self.users.log_out(request.password)
+            return None
         return self.users.log_in(request.name, request.simple_token, index, self.now_s)
 
     def _role_delete(self, body: bytes) -> Steps:

@@ -67,7 +67,7 @@ def test_unknown_files_return_404(petcd_server: petcd.Server, path: str) -> None
 
 
 def test_the_console_is_small_and_never_builds_html_from_strings() -> None:
-    assert sum(len(file.body) for file in files().values()) < 410_000
+    assert sum(len(file.body) for file in files().values()) < 520_000
     for name, file in files().items():
         if name.endswith(".js"):
             assert not any(

@@ -111,3 +111,27 @@ def test_the_key_after_a_prefix_is_the_next_that_does_not_have_it() -> None:
             not behind.startswith(prefix) and key < behind for key in (prefix, prefix + b"\xff")
         )
     assert walks.key_after(b"\xff") == b""
+
+
+@pytest.mark.parametrize(
+    ("text", "found"),
+    [
+        ("москва", ["Москва", "МОСКВА", "москва"]),
+        ("Москва", ["Москва"]),
+        ("οδος", ["ΟΔΟΣ"]),
+        ("école", ["ÉCOLE"]),
+    ],
+)
+def test_a_text_without_capitals_matches_any_case_in_any_script(text, found) -> None:
+    names = ("Москва", "МОСКВА", "москва", "ΟΔΟΣ", "ÉCOLE")
+    state = walks.Search(SearchRequest(text=text.encode()))
+    state.scan((b"\xff" + name.encode(), b"") for name in names)
+    assert [each.key[1:].decode() for each in state.response.found] == found
+
+
+@pytest.mark.parametrize("padding", ["", "a", "ab"])
+def test_an_excerpt_has_only_whole_characters(padding: str) -> None:
+    value = f"{'系统' * 50}{padding}Москва{padding}{'配置' * 50}"
+    state = walks.Search(SearchRequest(text="москва".encode(), in_values=True))
+    state.scan([(b"key", value.encode())])
+    assert f"统{padding}Москва{padding}配" in state.response.found[0].excerpt.decode()

@@ -19,7 +19,7 @@ from petcd.client.requests import txn
 from petcd.client.transactions import Comparison, Delete, Get, Key, Txn
 
 PAGE_KEYS = 200
-_POSITION = "/position"
+GROUPS, POSITION = "/groups/", "/position"
 _JOB = re.compile(r"(.*/(?:jobs|claims|dead|last-errors))/(?:later/\d{13}/)?\d{3}/[^/]+", re.S)
 """Matches the keys of which a group can have any number. A listing skips their directories."""
 
@@ -39,7 +39,7 @@ class GroupList:
     def __init__(self, context: RecipeContext[Any], log: MessageLog) -> None:
         self._context = context
         self._log = log
-        self.prefix = f"{log.name}/groups/"
+        self.prefix = log.name + GROUPS
 
     async def read(self, until: float | None) -> Groups:
         """Read the groups' positions. Raises ClientError."""
@@ -48,10 +48,10 @@ class GroupList:
         while start:
             page = await log.page(Get(start=start, end=end, keys_only=True, limit=PAGE_KEYS), until)
             began = began or page.revision
-            for key in [pair.key for pair in page if pair.key.endswith(_POSITION)]:
+            for key in [pair.key for pair in page if pair.key.endswith(POSITION)]:
                 stored = await log.page(Get(key), until)
                 if stored and stored[0].raw_value.isdigit():
-                    positions[key[len(self.prefix) : -len(_POSITION)]] = int(stored[0].raw_value)
+                    positions[key[len(self.prefix) : -len(POSITION)]] = int(stored[0].raw_value)
             start = _after(page[-1].key) if page.more else ""
         return Groups(positions, Key(log.new_groups).revision < began + 1)
 

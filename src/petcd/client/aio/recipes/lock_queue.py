@@ -42,6 +42,8 @@ from petcd.wire.lock_queue import waiter_key
 
 TTL_S = 10
 """Default lease TTL: how long waiters stay blocked after a holder dies."""
+READERS, WRITERS = "/read", "/write"
+"""The suffixes of the two queues of a read-write lock."""
 SEQUENCE_DIGITS = 12
 """The last hex digits of a lease ID increase with each grant. The other digits identify the member
 that granted the lease."""

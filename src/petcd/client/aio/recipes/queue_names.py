@@ -7,13 +7,15 @@ import re
 from typing import Any
 
 from petcd.client.aio.recipes.context import RecipeContext
+from petcd.client.aio.recipes.group_list import GROUPS, POSITION
 from petcd.client.aio.recipes.lookup import READ_JOBS_MAX
 from petcd.client.codecs import to_bytes
 from petcd.client.requests import kv
 from petcd.client.transactions import Get
 from petcd.wire.ranges import FROM_KEY, prefix_end
 
-_JOB = re.compile(r"(.*)/(jobs|dead)/(?:later/\d{13}/)?\d{3}/[0-9a-f]{16}[^/]*", re.DOTALL)
+JOB = re.compile(r"(.*)/(jobs|dead)/(?:later/\d{13}/)?\d{3}/[0-9a-f]{16}[^/]*", re.DOTALL)
+"""Matches the key of a job. The groups are the name of the queue and the job's directory."""
 
 
 async def queue_names(context: RecipeContext[Any], prefix: str) -> list[str]:
@@ -27,7 +29,7 @@ async def queue_names(context: RecipeContext[Any], prefix: str) -> list[str]:
         bound = None if end == FROM_KEY else end
         wanted = Get(start=start or b"\0", end=bound, keys_only=True, limit=READ_JOBS_MAX)
         page = await context.send(kv.page(context.raw, wanted))
-        found = [_JOB.fullmatch(pair.key) for pair in page]
+        found = [JOB.fullmatch(pair.key) for pair in page]
         names |= {job[1] for job in found if job and job[1].startswith(prefix)}
         if not page.more:
             break
@@ -37,5 +39,5 @@ async def queue_names(context: RecipeContext[Any], prefix: str) -> list[str]:
 
 
 async def _is_group(context: RecipeContext[Any], name: str) -> bool:
-    position = kv.get(context.raw, f"{name}/position")
-    return "/groups/" in name and await context.send(position) is not None
+    position = kv.get(context.raw, name + POSITION)
+    return GROUPS in name and await context.send(position) is not None

@@ -70,7 +70,7 @@ class Registry:
 
     def _services(self, name: str, pairs: Iterable[KeyValue[Any]]) -> list[Service]:
         """Decode the instances of service `name`, and record the invalid keys."""
-        found = {pair.key: _service(self.prefix, pair) for pair in pairs}
+        found = {pair.key: decode_service(self.prefix, pair) for pair in pairs}
         skipped = [key for key, each in found.items() if each is None]
         if not skipped:
             self._skipped.pop(name, None)
@@ -437,7 +437,7 @@ def _value(service: Service) -> bytes:
 
 def _valid_value(service: Service, stored: KeyValue[Any]) -> bytes:
     """Keep what another client has written for `service`, unless discovery would skip it."""
-    return stored.raw_value if _service("", stored) else _value(service)
+    return stored.raw_value if decode_service("", stored) else _value(service)
 
 
 def services_of(prefix: str, name: str, pairs: Iterable[KeyValue[Any]]) -> list[Service]:
@@ -445,14 +445,15 @@ def services_of(prefix: str, name: str, pairs: Iterable[KeyValue[Any]]) -> list[
 
     Skip any key that has no service name, or whose value is not JSON with an address in `Addr`.
     """
-    return _named(name, [_service(prefix, pair) for pair in pairs])
+    return _named(name, [decode_service(prefix, pair) for pair in pairs])
 
 
 def _named(name: str, found: Iterable[Service | None]) -> list[Service]:
     return [each for each in found if each is not None and name in ("", each.name)]
 
 
-def _service(prefix: str, pair: KeyValue[Any]) -> Service | None:
+def decode_service(prefix: str, pair: KeyValue[Any]) -> Service | None:
+    """Return the instance that a key under `prefix` registers, or None if the key is invalid."""
     try:
         known = json.loads(pair.raw_value)
         address, metadata = known["Addr"], known.get("Metadata")

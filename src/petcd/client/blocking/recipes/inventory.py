@@ -4,8 +4,7 @@
 
 A job is running if its claim has a value. It is delayed if its due time is in the future, or if its
 claim is empty, which is how releases before 0.7.0 stored a delay. Other jobs are waiting. A claim
-without a lease or without a job is ignored. The web console applies the same rules in
-`recipe_keys.js`.
+without a lease or without a job is ignored.
 """
 
 from collections import Counter

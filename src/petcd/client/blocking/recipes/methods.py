@@ -16,7 +16,7 @@ lazy from petcd.client.blocking.recipes.counter import Counter
 lazy from petcd.client.blocking.recipes.double_barrier import DoubleBarrier
 lazy from petcd.client.blocking.recipes.election import Election
 lazy from petcd.client.blocking.recipes.lock import Lock
-lazy from petcd.client.blocking.recipes.lock_queue import LockQueue
+lazy from petcd.client.blocking.recipes.lock_queue import READERS, WRITERS, LockQueue
 lazy from petcd.client.blocking.recipes.queue import Queue
 lazy from petcd.client.blocking.recipes.queue_names import queue_names
 lazy from petcd.client.blocking.recipes.registry import Registry
@@ -104,7 +104,7 @@ class Recipes[V]:
                 page = client.range(prefix="products/")
             ```
         """
-        queue = _lock_queue(name, "/read", before="/write")
+        queue = _lock_queue(name, READERS, before=WRITERS)
         return self._lock(queue, ttl, on_lost=on_lost, timeout=timeout)
 
     def write_lock(
@@ -133,7 +133,7 @@ class Recipes[V]:
         Returns:
             A lock that has not been acquired yet.
         """
-        return self._lock(_lock_queue(name, "/write"), ttl, on_lost=on_lost, timeout=timeout)
+        return self._lock(_lock_queue(name, WRITERS), ttl, on_lost=on_lost, timeout=timeout)
 
     def semaphore(
         self,

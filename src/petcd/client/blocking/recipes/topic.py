@@ -225,7 +225,7 @@ class Topic[V](Stateful):
             ```
         """
         check_name(name)
-        queue = f"{self._name}/groups/{name}"
+        queue = f"{self._groups.prefix}{name}"
         return Group(
             self._context,
             queue,
