@@ -146,7 +146,8 @@ def test_read_only_mode_hides_editing_controls_and_persists_in_the_tab(
     )
     refusal = page.run(
         """return import("/console/api.js")
-          .then(({ call }) => call("v3/lease/grant", { TTL: 60 })).catch((error) => error.message)"""
+          .then(({ call }) => call("v3/lease/grant", { TTL: 60 }))
+          .catch((error) => error.message)"""
     )
     assert refusal == "Read-only mode is on. Nothing was changed."
     page.click("Read-only")
@@ -209,26 +210,6 @@ def test_the_ranges_of_a_user_stay_whatever_is_in_them(
     )
     rows = [["", 0], ["b/", 1], ["c1", 1], ["c2", 1], ["b/1", 0]]
     assert shown == [["b/1", "b/1"], rows]
-
-
-def test_keys_are_reloaded_after_their_watch_is_reestablished(
-    page: Browser, petcd_client: petcd.Client[str]
-) -> None:
-    petcd_client["a"] = "1"
-    petcd_client.compact(petcd_client.put("a", "2").revision)
-    seen = page.run(
-        """return import("/console/live.js").then(({ Live }) => new Promise((done) => {
-          const live = new Live();
-          const body = JSON.stringify({ key: btoa("a/new") });
-          live.listen((changes) => {
-            if (changes) done(changes[0].kv.key);
-            else fetch("/v3/kv/put", { method: "POST", body });
-          });
-          live.follow([{ start: "a", end: "b" }, { start: "c", end: "d" }], 1n);
-          setTimeout(done, 5000, "nothing");
-        }))"""
-    )
-    assert seen == "a/new"
 
 
 def test_no_range_misses_changes_when_the_connection_breaks_between_two(
@@ -328,7 +309,7 @@ def test_a_v2_key_shows_its_v2_expiry_time(page: Browser, petcd_server: petcd.Se
     page.run("return fetch('/v2/keys/a?ttl=50', { method: 'PUT' }).then((answer) => answer.text())")
     page.run("location.hash = '#/keys//a'")
     page.see("expires in ", ".expiry")
-    assert 30 < int(page.text(".expiry").split()[2]) <= 50
+    assert 30 < int(page.text("[data-lease]").split()[2]) <= 50
 
 
 def test_the_audit_page_shows_which_client_requested_a_key(

@@ -142,9 +142,9 @@ def test_locks_among_many_keys_and_the_revocation_of_a_holder(
 def test_queues_without_workers_and_services_beyond_the_first_thousand_keys(
     page: Browser, petcd_server: petcd.Server, petcd_client: petcd.Client[str]
 ) -> None:
-    put_many(petcd_client, [f"idle/jobs/100/{number}" for number in range(450)])
+    put_many(petcd_client, [f"idle/jobs/100/{number:016x}" for number in range(600)])
     put_many(petcd_client, [f"services/a/{number}" for number in range(1001)])
-    petcd_client["failed/dead/100/1"] = "job"
+    petcd_client[f"failed/dead/100/{1:016x}"] = "job"
     petcd_client["services/go/unix:///a"] = '{"Op":0,"Addr":"unix:///a"}'
     petcd_client["team/services/web/a:1"] = '{"Op":0,"Addr":"a:1"}'
     registry, queue = petcd_client.registry(), petcd_client.queue("mails", ttl=600)
@@ -166,15 +166,15 @@ def test_queues_without_workers_and_services_beyond_the_first_thousand_keys(
         page.see("mails", f"{QUEUES} tr")
         assert texts(page, f"{QUEUES} tbody tr") == [
             "failed 0 0 0 1 - -",
-            "idle 450 0 0 0 - -",
+            "idle 600 0 0 0 - -",
             "mails 2 1 1 0 - -",
             "news/groups/g 3 0 0 0 3 2",
             "news/groups/groups/x 3 0 0 0 3 2",
         ]
         assert texts(page, f"{SERVICES} tbody tr") == [
             "go 1 unix:///a",
-            "team/services/web 1 a:1",
             'web 1 10.0.0.7:80 {"weight":2}',
+            "team/services/web 1 a:1",
         ]
         page.see("No lock is held", LOCKS)
         page.type("input[type=search]", "mail")

@@ -37,6 +37,7 @@ PUBLIC_PACKAGES = (
 TOO_LONG_FOR_WHEEL = (
     "simulation/test_long_campaign.py",
     "conformance/test_bench.py",
+    "conformance/test_console_deployments.py",
     "conformance/test_doctor_conditions.py",
     "conformance/test_runbooks.py",
 )

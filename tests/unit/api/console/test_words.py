@@ -1,9 +1,12 @@
 """Every text of the page has its translation, and no translation is left over."""
 
+import ast
 import json
 import re
 from collections.abc import Iterable
+from pathlib import Path
 
+from petcd import doctor
 from petcd.api.console.files import files
 from petcd.doctor.texts import FINDINGS, REASONS
 
@@ -47,3 +50,15 @@ def test_every_doctor_finding_has_a_chinese_translation() -> None:
     assert {code for code, _ in rows} == FINDINGS.keys() | REASONS.keys()
     findings = {code: values(json.loads(text)) for code, text in rows if text.startswith("[")}
     assert findings == {code: values(texts) for code, texts in FINDINGS.items()}
+
+
+def test_every_translated_detail_is_still_a_phrase_of_doctor() -> None:
+    sources = (path.read_text() for path in Path(doctor.__file__).parent.glob("*.py"))
+    nodes = (node for source in sources for node in ast.walk(ast.parse(source)))
+    strings = "\n".join(str(node.value) for node in nodes if isinstance(node, ast.Constant))
+    table = files()["chinese_details.js"].body.decode().partition("SYSTEM_ERRORS")[0]
+    rows = [json.loads(row) for row in re.findall(r"^  (\[.*\]),$", table, re.MULTILINE)]
+    assert len(rows) > 20
+    for english, chinese in rows:
+        assert english.count("{}") == chinese.count("{}"), english
+        assert all(part in strings for part in english.split("{}")), english

@@ -14,7 +14,6 @@ const ROOT = new URL("../", import.meta.url);
 const TIMEOUT_MS = 12000;
 const PROBE_MS = 5000;
 
-export { ApiError, LoginError };
 
 export const session = {
   get token() { return sessionStorage.getItem("token") ?? ""; },

@@ -4,6 +4,7 @@ import { call, session } from "./api.js";
 import { bytesOf, fromBase64, show, toPath } from "./bytes.js";
 import { button, fill, h, select } from "./dom.js";
 import { parseJson } from "./integers.js";
+import { partialList } from "./partial_list.js";
 import { may } from "./permissions.js";
 import { rangeName } from "./users.js";
 import { language, t } from "./words.js";
@@ -96,12 +97,11 @@ function row(line) {
   if (line.lost) return h("tr", {}, h("td", {}, time(line.ts)), h("td", { colspan: 5, class: "fault" }, t("{n} requests were not logged here because the disk was too slow or full.", { n: line.lost })));
   const { ts, user, certificate, remote, call: name = "", keys = [], request, outcome, error, revision_after: after } = line;
   const isFine = outcome === "OK" || outcome.startsWith("2");
-  const more = keys.length - KEYS_SHOWN;
   return h("tr", {}, h("td", {}, time(ts)),
     h("td", {}, h("b", {}, user || "–"), certificate && h("div", { class: "quiet" }, certificate)),
     h("td", { class: "quiet" }, remote),
     h("td", { title: name }, name.startsWith("/") ? name.slice(name.lastIndexOf("/") + 1) : name),
-    h("td", {}, keys.slice(0, KEYS_SHOWN).map(operation), more > 0 && t("and {n} more", { n: more }), request && h("code", { class: "quiet" }, request)),
+    h("td", {}, partialList(`audit ${ts} ${remote}`, keys, operation, KEYS_SHOWN), request && h("code", { class: "quiet" }, request)),
     h("td", {}, h("span", { class: `badge ${isFine ? "" : "gone"}` }, outcome), error && h("div", { class: "quiet" }, error),
       after && h("span", { class: "quiet" }, ` ${t("revision {n}", { n: after.toLocaleString() })}`)));
 }

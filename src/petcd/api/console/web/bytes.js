@@ -36,6 +36,19 @@ export function show(bytes) {
   });
 }
 
+const isContinuation = (bytes, at) => (bytes.charCodeAt(at) & 0xc0) === 0x80;
+
+/** Move an offset back to the start of its UTF-8 character. */
+function characterStart(bytes, offset) {
+  let at = Math.max(0, offset);
+  while (at > 0 && offset - at < 3 && isContinuation(bytes, at)) at -= 1;
+  return at;
+}
+
+/** Return the bytes before or from an offset, without splitting a character. */
+export const headOf = (bytes, offset) => bytes.slice(0, characterStart(bytes, offset));
+export const tailOf = (bytes, offset) => bytes.slice(characterStart(bytes, offset));
+
 export const hex = (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0");
 
 /** Format bytes as lines of hexadecimal. `fromHex` is the inverse, and returns null for invalid input. */

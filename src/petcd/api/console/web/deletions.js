@@ -5,6 +5,7 @@
 
 import { lines, pair } from "./api.js";
 import { toBase64 } from "./bytes.js";
+import { cancelError, incompleteResponse } from "./errors.js";
 
 const IDLE_MS = 60000; // then the connection is released; browsers allow only six per host
 
@@ -25,9 +26,10 @@ export async function findDeletions(ranges, take, signal) {
         timer = setTimeout(() => idle.abort(), IDLE_MS);
         since = BigInt(response.compact_revision ?? 0);
         if (since || stop.aborted) break;
-        if (response.canceled) throw new Error(response.cancel_reason);
+        if (response.canceled) throw cancelError(response.cancel_reason ?? "");
         if (response.events) take(response.events.map(({ kv }) => pair(kv)));
       }
+      if (!since) throw incompleteResponse();
     }
   } catch (error) {
     if (!stop.aborted) throw error;

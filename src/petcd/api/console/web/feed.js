@@ -2,23 +2,27 @@
 //
 // An entry is one of:
 //
-//     {kind, revision, at, size: 1, changes: [change]}     a put or a deletion
-//     {kind, revision, at, size, changes, prefix}          many events of one revision; `changes` holds the first few
+//     {kind, revision, at, size: 1, keys, isNew, value}    a put or a deletion
+//     {kind, revision, at, size, keys, prefix}             many events of one revision
 //     {gap}                                                revisions that the watch skipped
 //
+// `at` is the time of the change, "" if it is unknown, or null until the page has asked for it.
 // Puts and deletions are limited separately, so that a filter on the event type applies before the limit.
 
+import { headOf } from "./bytes.js";
+
 const KEPT = 500;
+const GROUP_KEYS_MAX = 100000; // in all groups but the newest
 const GROUP_SIZE = 20;
 const VALUE_BYTES = 200;
 
 /** Copy the start of a value. A slice alone would keep the whole value in memory. */
-const excerpt = (value) => [...value.slice(0, VALUE_BYTES)].join("");
+const excerpt = (value) => [...headOf(value, VALUE_BYTES)].join("");
 
 function commonPrefix(keys) {
   let [prefix] = keys;
   for (const key of keys) while (!key.startsWith(prefix)) prefix = prefix.slice(0, -1);
-  return prefix;
+  return headOf(keys[0], prefix.length);
 }
 
 export class Feed {
@@ -28,8 +32,9 @@ export class Feed {
   /** Whether the feed lists every event on its own. */
   isComplete = true;
 
-  /** Add events in revision order. `at` is the time of their arrival, or "" for replayed events. */
-  add(changes, at) {
+  /** Add events in revision order. */
+  add(changes) {
+    const now = Date.now();
     const groups = new Map();
     for (const change of changes) {
       const name = `${change.kind} ${change.kv.revision}`;
@@ -38,12 +43,13 @@ export class Feed {
       this.totals[change.kind] += 1;
     }
     for (const group of groups.values()) {
-      const [{ kind, kv: { revision } }] = group;
-      const first = group.slice(0, GROUP_SIZE).map(({ isNew, kv }) => ({ kind, isNew, kv: { key: kv.key, revision, value: excerpt(kv.value) } }));
+      const [{ kind, isPast, kv: { revision } }] = group;
+      const about = { kind, revision, at: isPast ? null : now };
       if (group.length > GROUP_SIZE) {
-        this.#entries.push({ kind, revision, at, size: group.length, changes: first, prefix: commonPrefix(group.map(({ kv }) => kv.key)) });
+        const keys = group.map(({ kv }) => kv.key);
+        this.#entries.push({ ...about, size: keys.length, keys, prefix: commonPrefix(keys) });
         this.isComplete = false;
-      } else this.#entries.push(...first.map((change) => ({ kind, revision, at, size: 1, changes: [change] })));
+      } else this.#entries.push(...group.map(({ isNew, kv }) => ({ ...about, size: 1, keys: [kv.key], isNew, value: excerpt(kv.value) })));
     }
     this.#trim();
   }
@@ -56,7 +62,9 @@ export class Feed {
 
   #trim() {
     const room = { PUT: KEPT, DELETE: KEPT, gap: KEPT };
-    const kept = this.#entries.reverse().filter(({ kind = "gap" }) => room[kind]-- > 0).reverse();
+    let keys = 0;
+    const fits = ({ kind = "gap", size = 1 }) => room[kind]-- > 0 && (size === 1 || (keys += size) - size < GROUP_KEYS_MAX);
+    const kept = this.#entries.reverse().filter(fits).reverse();
     this.isComplete &&= kept.length === this.#entries.length;
     this.#entries = kept;
   }
@@ -64,7 +72,7 @@ export class Feed {
   /** Return a new feed with the events whose key has a prefix. This feed must be complete. */
   under(prefix) {
     const feed = new Feed();
-    feed.#entries = this.#entries.filter(({ changes }) => changes[0].kv.key.startsWith(prefix));
+    feed.#entries = this.#entries.filter(({ keys }) => keys[0].startsWith(prefix));
     feed.#entries.forEach(({ kind }) => (feed.totals[kind] += 1));
     return feed;
   }

@@ -1,5 +1,6 @@
 // Displays the findings of the health report: incidents with their consequences and commands, and setup advice.
 
+import { translateDetails } from "./chinese_details.js";
 import { FINDINGS, REASONS } from "./chinese_findings.js";
 import { button, commandBox, h } from "./dom.js";
 import { status } from "./members.js";
@@ -29,8 +30,9 @@ export const withCode = (text = "") => text.split(/((?<![\w-])--[a-z][a-z-]+|pet
 
 /** Return a finding's problem and advice in the user's language. */
 function textsOf({ code, params = [], problem, advice }) {
-  const translated = (language === "zh" && FINDINGS[code]) || [];
-  const values = Object.fromEntries(params.map(({ name, value }) => [name, value]));
+  if (language !== "zh") return [problem, advice].map((text) => withCode(text));
+  const values = Object.fromEntries(params.map(({ name, value }) => [name, ["details", "reason"].includes(name) ? translateDetails(value) : value]));
+  const translated = FINDINGS[code] ?? (values.message ? [t("Member {member} reports: {message}.", values)] : []); // A member's log is in English.
   const also = values.also ? ` ${t("Also affected: {also}.", values)}` : "";
   const details = values.details ? ` ${t("Details: {details}", values)}` : "";
   return [problem, advice].map((text, at) => withCode(translated[at] ? t(translated[at], values) + (at ? "" : also + details) : text));

@@ -1,8 +1,9 @@
 // Polls the cluster's health, as `petcd doctor` reports it, and draws the banner of every page. While the
 // member is starting, or a login is impossible, the report has only the facts that /petcd/state shows.
 
-import { call, getPublic, LoginError, session } from "./api.js";
+import { call, getPublic, session } from "./api.js";
 import { h } from "./dom.js";
+import { LoginError } from "./errors.js";
 import { incidentsOf, problemOf } from "./findings.js";
 import { isUp } from "./members.js";
 import { Poller, update } from "./refresh.js";
@@ -89,9 +90,10 @@ function drawBanner() {
   ]);
 }
 
-/** Return why the console cannot show the cluster's data, or "". */
-export function whyUnavailable() {
+/** Return why the console cannot show the cluster's data, or "". `petcd console` reports an outage without
+ * a login, so only another request shows that the page `lacksLogin`. */
+export function whyUnavailable(lacksLogin = false) {
   if (health.isStarting) return t("This member does not serve clients yet. The other pages open when it is ready.");
-  if (!health.needsLogin) return "";
+  if (!health.needsLogin && !lacksLogin) return "";
   return health.isLoginImpossible ? t("Logins fail while this member has no leader. The overview shows what needs no login.") : t("Log in to continue.");
 }

@@ -2,7 +2,7 @@
 // The versions from before a deletion are found the same way, starting at the deletion's revision.
 
 import { call, get } from "./api.js";
-import { show, size, toBase64 } from "./bytes.js";
+import { headOf, show, size, toBase64 } from "./bytes.js";
 import { findDeletions } from "./deletions.js";
 import { showDiff } from "./diff.js";
 import { button, changeButton, fill, h } from "./dom.js";
@@ -95,5 +95,5 @@ function entry({ key, current, restore }, kv) {
   };
   return h("li", {}, h("details", { ontoggle: open },
     h("summary", {}, h("b", {}, kv.revision.toLocaleString()), quiet(`v${kv.version}, ${size(kv.value.length)}`), author(key, kv.revision),
-      h("span", { class: "excerpt" }, show(kv.value.slice(0, 80)))), body));
+      h("span", { class: "excerpt" }, show(headOf(kv.value, 80)))), body));
 }

@@ -4,11 +4,12 @@
 //   latest   the latest known key-value pair in the cluster, or null if the key was deleted
 //   draft    the editor's content, stored in drafts.js on every keystroke until it is saved
 //   lease    the lease of the version that the draft came from; a recreated key is attached to it
+//   leftover the value of a key that was deleted while it had no edits; it can be saved, but is no edit
 //
 // The user can type or open another key while a request is pending. A dialog therefore works on an
 // edit, {key, value, base}, which is copied from the pane before the first request.
 
-import { get, read, timeToLive } from "./api.js";
+import { get, read } from "./api.js";
 import { isLeaseAlive } from "./batches.js";
 import { show, size, textOf } from "./bytes.js";
 import { ask, startAction, warning } from "./dialogs.js";
@@ -23,6 +24,7 @@ import { largest } from "./integers.js";
 import { prettyPrint } from "./json_text.js";
 import { copyOrRename, keyName, setTimeToLive } from "./key_actions.js";
 import { KeyConflict, putSteps } from "./key_writes.js";
+import { leaseLink, leaseTime } from "./lease_times.js";
 import { endingNames, endingsLike } from "./line_endings.js";
 import { mode } from "./mode.js";
 import { may } from "./permissions.js";
@@ -41,12 +43,11 @@ export class KeyPane {
   constructor({ leave, go }) {
     Object.assign(this, { leave, go });
     addEventListener("beforeunload", (event) => this.isDirty && event.preventDefault());
-    setInterval(() => this.#showExpiry(), 1000);
     mode.listen(() => this.key !== null && !this.isReading && this.#draw());
   }
 
   get isDirty() {
-    return this.key !== null && this.draft !== (this.base?.value ?? null);
+    return this.key !== null && this.draft !== (this.base?.value ?? null) && (this.base !== null || this.draft !== this.leftover);
   }
 
   get #isWritable() {
@@ -55,7 +56,7 @@ export class KeyPane {
 
   /** Open a key. `tab` is "value" or "history". */
   async open(key, tab = "value") {
-    Object.assign(this, { key, latest: null, base: null, draft: null, isReading: true, readAt: 0n, missed: null });
+    Object.assign(this, { key, latest: null, base: null, draft: null, isReading: true, readAt: 0n, missed: null, leftover: null });
     this.element.inert = true; // It still shows the previous key.
     let kv, revision;
     try {
@@ -66,12 +67,11 @@ export class KeyPane {
     if (this.key !== key) return;
     Object.assign(this, { isReading: false, readAt: revision });
     if (this.missed?.kv.revision > revision) kv = this.missed.kind === "DELETE" ? null : this.missed.kv;
-    Object.assign(this, { base: kv, latest: kv, draft: kv?.value ?? null, lease: kv?.lease ?? "0", expires: null, tab });
+    Object.assign(this, { base: kv, latest: kv, draft: kv?.value ?? null, lease: kv?.lease ?? "0", tab });
     await this.#findDraft(kv);
     if (this.key !== key) return;
     this.format = this.#formatOfDraft();
     this.#draw();
-    this.#fetchExpiry();
   }
 
   close() {
@@ -118,28 +118,33 @@ export class KeyPane {
     const isClean = !this.isDirty;
     this.readAt = kv.revision;
     this.latest = kind === "DELETE" ? null : kv;
+    this.leftover = isClean && !this.latest ? this.draft : null;
     if (this.latest) this.lease = kv.lease;
     if (isClean && this.latest) {
       const isNew = this.draft === null;
-      Object.assign(this, { base: kv, draft: kv.value, expires: null });
+      Object.assign(this, { base: kv, draft: kv.value });
       if (isNew) this.format = this.#formatOfDraft();
       this.#draw();
       this.element.classList.remove("fresh");
       void this.element.offsetWidth; // force a reflow to restart the animation
       this.element.classList.add("fresh");
-      this.#fetchExpiry();
     } else {
       this.#drawNotice();
     }
   }
 
-  /** Reread the key, because watch events may have been missed. */
+  /** Reread the key, because watch events may have been missed. After a restore, its revision can be lower. */
   async catchUp() {
-    const { key, latest } = this;
+    const { key } = this;
     if (key === null) return;
-    const { kvs: [kv], revision } = await read(key);
-    if (kv) this.take({ kind: "PUT", kv });
-    else if (latest && latest === this.latest) this.take({ kind: "DELETE", kv: { key, revision } });
+    if (this.isReading) return this.open(key, this.tab);
+    const { kvs: [kv], revision } = await read(key, "", {}, { isBackground: true });
+    if (!this.#shows(key)) return;
+    if (kv?.revision !== this.latest?.revision || kv?.value !== this.latest?.value) {
+      Object.assign(this, { readAt: 0n, latest: null });
+      this.take(kv ? { kind: "PUT", kv } : { kind: "DELETE", kv: { key, revision } });
+    }
+    this.readAt = revision;
   }
 
   // -- drawing --------------------------------------------------------------------------------------
@@ -158,7 +163,6 @@ export class KeyPane {
       this.tab === "history" ? showHistory(this.key, this.latest, (kv) => startAction(() => this.#restore(kv)), this.historyShown.signal)
         : this.draft === null ? this.#nothing() : this.#editor());
     this.#drawNotice();
-    this.#showExpiry();
   }
 
   #nothing() {
@@ -260,6 +264,7 @@ export class KeyPane {
 
   #drawNotice() {
     if (!this.notice) return;
+    this.#showExpiry();
     const isChanged = (this.latest?.revision ?? 0n) !== (this.base?.revision ?? 0n);
     this.notice.hidden = !isChanged;
     if (!isChanged) return;
@@ -273,19 +278,11 @@ export class KeyPane {
 
   // -- time to live ---------------------------------------------------------------------------------
 
-  async #fetchExpiry() {
-    const { key, latest } = this;
-    if (!latest || latest.lease === "0") return;
-    const { TTL = "-1" } = await timeToLive(latest.lease).catch(() => ({}));
-    if (this.key !== key) return;
-    this.expires = Date.now() + (Number(TTL) - graceOf(latest)) * 1000;
-    this.#showExpiry();
-  }
-
   #showExpiry() {
-    if (!this.expiry) return;
-    const left = Math.max(0, Math.round((this.expires - Date.now()) / 1000));
-    this.expiry.textContent = this.expires ? t("expires in {time} unless its lease is renewed", { time: duration(left) }) : "";
+    const { expiry, latest } = this;
+    if (!latest || latest.lease === "0") return fill(expiry);
+    const text = (left) => t("expires in {time} unless its lease is renewed", { time: duration(Math.max(0, left - graceOf(latest))) });
+    return fill(expiry, leaseLink(latest.lease), " ", leaseTime(latest.lease, text));
   }
 
   // -- writing --------------------------------------------------------------------------------------
@@ -336,10 +333,8 @@ export class KeyPane {
     }
     this.base = kv;
     if (!this.isDirty && this.latest) Object.assign(this, { base: this.latest, draft: this.latest.value });
-    this.expires = null;
     this.#keepDraft();
     this.#draw();
-    this.#fetchExpiry();
   }
 
   async #handleConflict(edit, { current, revision }) {

@@ -11,12 +11,12 @@ import { createKey } from "./key_actions.js";
 import { live } from "./live.js";
 import { may } from "./permissions.js";
 import { Rows } from "./rows.js";
+import { SearchResults, indexOfText } from "./search_results.js";
 import { Tree } from "./tree.js";
 import { rangeName } from "./users.js";
 import { count, t } from "./words.js";
 
 const FRESH_MS = 4000;
-const REFRESH_MS = 1000;
 const HITS_MAX = 1000;
 const BEFORE_HIT = 12; // characters of a value shown before a match
 
@@ -24,6 +24,7 @@ export class KeysPage {
   #tree = new Tree();
   #fresh = new Map(); // recently changed keys
   #hits = null; // search results, or null while the tree is shown
+  #results = null; // the source of #hits, except in a search for deleted keys
   #searching = null;
   #barPrefix = null; // the prefix that the folder bar shows
   #wantsSearch = false; // the search shortcut was pressed while the search field was not visible
@@ -48,6 +49,7 @@ export class KeysPage {
       this.pane.element);
     this.#tree.onchange = () => this.#show();
     live.listen((changes) => this.#take(changes));
+    live.addView(() => this.#reload());
     may.listen(() => {
       add.hidden = !may.writeSome();
       this.#barPrefix = null;
@@ -145,7 +147,7 @@ export class KeysPage {
   /** Return the text with the search match highlighted. */
   #marked(bytes, isExcerpt = false) {
     const text = show(bytes);
-    const at = text.toLowerCase().indexOf(this.input.value.toLowerCase());
+    const at = indexOfText(text, this.input.value);
     if (at < 0 || !this.input.value) return text;
     const end = at + this.input.value.length;
     const start = isExcerpt ? Math.max(0, at - BEFORE_HIT) : 0;
@@ -172,28 +174,27 @@ export class KeysPage {
 
   // -- changes --------------------------------------------------------------------------------------
 
+  async #reload() {
+    if (this.#hits) this.#search();
+    const { active } = this.rows;
+    await Promise.all([this.#tree.begin(this.ranges), this.pane.catchUp()]);
+    const at = this.rows.find((row) => row.key === active?.key && row.isBranch === active?.isBranch);
+    if (at >= 0) this.rows.activate(at, false);
+  }
+
   #take(changes) {
-    this.#refreshPrefixSearch(changes);
-    if (!changes) return attempt(() => Promise.all([this.#tree.begin(this.ranges).then(() => this.#reveal()), this.pane.catchUp()]));
     for (const change of changes) {
       this.#tree.take(change);
       this.pane.take(change);
-      if (change.kind === "PUT") this.#fresh.set(change.kv.key, Date.now());
+      if (change.kind === "PUT" && !change.isPast) this.#fresh.set(change.kv.key, Date.now());
+    }
+    if (this.#results?.take(changes.filter(({ isPast }) => !isPast))) {
+      this.#hits = this.#results.hits;
+      this.showCount?.();
     }
     this.#show();
     clearTimeout(this.aging);
     this.aging = setTimeout(() => this.#age(), FRESH_MS);
-  }
-
-  /** Repeat a search by prefix after matching keys were created or deleted, for example by a folder operation. */
-  #refreshPrefixSearch(changes) {
-    if (!this.#hits || this.scope.value !== "start") return;
-    const prefix = bytesOf(this.input.value);
-    if (changes && !changes.some(({ kind, isNew, kv }) => (isNew || kind === "DELETE") && kv.key.startsWith(prefix))) return;
-    this.refreshing ??= setTimeout(() => {
-      this.refreshing = null;
-      this.#search();
-    }, REFRESH_MS);
   }
 
   #age() {
@@ -224,6 +225,7 @@ export class KeysPage {
     this.#searching?.abort();
     const stop = (this.#searching = new AbortController());
     const text = bytesOf(this.input.value);
+    this.#results = this.showCount = null;
     if (!text && this.scope.value !== "deleted") {
       this.#hits = null;
       return this.#show();
@@ -232,36 +234,36 @@ export class KeysPage {
     if (stop.signal.aborted) return;
     if (this.scope.value === "deleted") return this.#searchDeleted(stop.signal);
     const started = performance.now();
-    const hits = [];
+    const results = (this.#results = new SearchResults(this.scope.value, text));
     let scanned = 0;
     try {
       for (const span of this.#searchRanges(text)) {
         do {
           const page = await search(span, this.scope.value === "start" ? "" : text, this.scope.value === "values", stop.signal);
-          hits.push(...page.found.map((hit) => ({ ...hit, depth: 0 })));
+          const ms = Math.round(performance.now() - started);
+          results.add(page.found, page.next);
           span.next = page.next;
           scanned += page.scanned;
-          this.#hits = hits;
+          this.#hits = results.hits;
           this.#show();
-          this.#showMatchCount(hits.length, scanned, started, span.next);
-        } while (span.next && hits.length < HITS_MAX);
+          this.showCount = () => this.#showMatchCount(results.hits.length, scanned, ms, page.next);
+          this.showCount();
+        } while (span.next && results.hits.length < HITS_MAX);
       }
     } catch (error) {
       if (error.name !== "AbortError") this.statusLine.textContent = error.message;
     }
+    results.finish();
   }
 
   /** List the most recently deleted keys whose name contains the search text. */
   async #searchDeleted(signal) {
     const text = this.input.value;
-    const matches = (key) => {
-      const name = textOf(key) ?? show(key);
-      return (text === text.toLowerCase() ? name.toLowerCase() : name).includes(text);
-    };
+    const matches = (key) => indexOfText(textOf(key) ?? show(key), text) >= 0;
     let isCut = false;
     const take = (deletions) => {
       const found = deletions.filter(({ key }) => matches(key)).map(({ key, revision }) => ({ key, deletedAt: revision, depth: 0 }));
-      const hits = [...new Map([...this.#hits, ...found].map((hit) => [hit.key, hit])).values()].sort((a, b) => b.deletedAt - a.deletedAt);
+      const hits = [...new Map([...this.#hits, ...found].map((hit) => [hit.key, hit])).values()].sort((a, b) => Number(b.deletedAt - a.deletedAt));
       isCut ||= hits.length > HITS_MAX;
       this.#hits = hits.slice(0, HITS_MAX);
       this.#show();
@@ -278,8 +280,7 @@ export class KeysPage {
     return this.ranges.map(({ start, end }) => ({ start, end }));
   }
 
-  #showMatchCount(found, scanned, started, next) {
-    const ms = Math.round(performance.now() - started);
+  #showMatchCount(found, scanned, ms, next) {
     const hits = count(found, "{n} match", "{n} matches");
     const isMore = next && found >= HITS_MAX;
     const text = isMore ? t("Showing the first {hits}; refine the search to see others", { hits }) : next ? t("{hits} so far, still searching…", { hits }) : t("{hits} in {ms} ms", { hits, ms });

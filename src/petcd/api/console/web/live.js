@@ -1,67 +1,98 @@
-// Live updates: a single watch stream that all pages share.
+// The live view: one watch stream that keeps the tree, the editor, the leases and the changes current.
 //
-// After a disconnect, each range resumes after its last seen revision, so no event is missed. The
-// stream stops while the tab is hidden, and pauses if events arrive faster than the page can show
-// them. If events were skipped, listeners receive null. That happens only after the new watches are
-// established, so that data reloaded by a listener has no gap.
+// Every connection takes the same steps, whatever ended the previous one:
+//
+//     1. A linearizable read gets the current revision. It fails without a quorum or a valid login.
+//     2. If the history no longer contains what the page has seen, the cluster was restored.
+//     3. The views reload their data, so they are right even after a restore that step 2 cannot detect.
+//     4. The watches resume after the last seen revisions, and deliver the backlog.
+//
+// The stream stops while the tab is hidden. It pauses if events arrive faster than the page can show
+// them, and then resumes with the newest events.
 
-import { lines, pair } from "./api.js";
+import { call, lines, pair, read } from "./api.js";
 import { toBase64 } from "./bytes.js";
-import { cancelError, isKind } from "./errors.js";
+import { cancelError, isKind, nullIf } from "./errors.js";
 import { largest, smallest } from "./integers.js";
 
 const CHANGES_MAX = 3000; // per second, not counting the largest response
+const BACKLOG_MAX = 50000;
+const REPLAYED = 2000; // about this many of the newest events are delivered after a pause
 const PAUSE_MS = 4000;
+const RETRY_MS = 1000;
 const HIDDEN_MS = 30000;
+const BACKLOG_END_MS = 400; // A watch does not signal that it has caught up. Members send a part every 100 ms.
+const SILENCE_MS = 10000; // then a read checks that the cluster has nothing to report
+const READ_MS = 5000;
+
+/** Counts events. One large response, such as the deletion of a big prefix, is not a flood. */
+class Volume {
+  #total = 0;
+  #biggest = 0;
+  #first = null;
+
+  /** Add a response. If there are now more than `most` events, return how many revisions hold REPLAYED of them. */
+  add(changes, most) {
+    this.#first ??= changes[0].kv.revision;
+    this.#total += changes.length;
+    this.#biggest = Math.max(this.#biggest, changes.length);
+    if (this.#total - this.#biggest <= most) return null;
+    return largest([1n, ((changes.at(-1).kv.revision - this.#first) * BigInt(REPLAYED)) / BigInt(this.#total)]);
+  }
+}
 
 export class Live {
   #listeners = new Set();
+  #views = new Set();
   #observers = new Set();
   #stop = null;
   #isStopped = true;
-  #skipping = null; // why the next watches start at the current revision: "start", "flood" or "compacted"
   #hidden = null;
-  #seen = { second: 0, total: 0, biggest: 0 };
+  #history = { cluster: "", revision: 0n, put: null }; // the newest facts, which a restore can contradict
+  #tail = null; // after a flood, how many of the newest revisions the next connection delivers
 
   ranges = [];
   /** For each range, the revision up to which its events were delivered or skipped. */
   revisions = [];
-  /** The revision after which the first watches started, or 0 if they have not started yet. */
+  /** The revision after which the first watches of this history started, or 0 if they have not started yet. */
   since = 0n;
-  /** "on", "off" (disconnected), "busy" (more events than the page can show) or "none" (no ranges to watch). */
+  /** "on", "behind" (reloading, or receiving a backlog), "off" (disconnected), "busy" (more events than
+   * the page can show) or "none" (no ranges to watch). */
   state = "off";
   onstate = () => {};
   /** Called when the user has lost the permission to read one of the ranges. It may call `follow` with the remaining ranges. */
   ondenied = () => {};
 
-  /** With `wantsHistory`, a watch whose revision was compacted resumes at the oldest remaining revision, not at the newest. */
-  constructor({ wantsHistory = false } = {}) {
-    this.wantsHistory = wantsHistory;
+  constructor() {
     document.addEventListener("visibilitychange", () => {
       clearTimeout(this.#hidden);
-      if (document.hidden) this.#hidden = setTimeout(() => this.#stop?.abort(), HIDDEN_MS);
+      if (document.hidden) this.#hidden = setTimeout(() => this.#close(), HIDDEN_MS);
       else if (this.#stop?.signal.aborted) this.#run();
     });
     // The back/forward cache keeps a page's connections open, and browsers allow only six per host.
-    addEventListener("pagehide", () => this.#stop?.abort());
+    addEventListener("pagehide", () => this.#close());
     addEventListener("pageshow", (event) => event.persisted && this.#run());
   }
 
-  /** Watch these ranges, starting after `revision`, which may also be a list with one revision per range. 0 means now. */
+  /** Watch these ranges, starting after `revision`, which may also be a list with one revision per range.
+   * The views must show that revision or a later one. 0 means now. */
   follow(ranges, revision) {
     const isSame = !Array.isArray(revision) && this.since > 0 && JSON.stringify(ranges) === JSON.stringify(this.ranges);
+    const isFirst = !this.since;
     this.ranges = ranges;
-    if (isSame) return this.resume(); // continue where the old watches stopped, so that there is no gap
+    this.#isStopped = false;
+    if (isSame) return void this.#run(); // continue where the old watches stopped, so that there is no gap
     this.revisions = Array.isArray(revision) ? revision : ranges.map(() => revision);
-    this.#skipping = this.revisions.includes(0n) ? "start" : null;
-    if (!this.#skipping && ranges.length) this.since ||= smallest(this.revisions);
-    return this.resume();
+    this.#history = { cluster: this.#history.cluster, revision: largest(this.revisions), put: null };
+    this.#tail = null;
+    this.since ||= smallest(this.revisions);
+    this.#run(isFirst && this.since > 0);
   }
 
   /** Close the stream. `resume` continues after the last seen revisions. */
   stop() {
     this.#isStopped = true;
-    this.#stop?.abort();
+    this.#close();
   }
 
   resume() {
@@ -69,111 +100,178 @@ export class Live {
     this.#run();
   }
 
-  /** Call `listener` with each list of {kind, kv, isNew, range}. Returns a function that unsubscribes. */
+  /** Replace an open stream that may be dead, or whose login has ended. */
+  distrust() {
+    if (this.state !== "on") return;
+    this.#close();
+    this.#run();
+  }
+
+  /** Call `listener` with each list of {kind, kv, isNew, isPast, range}. An event that `isPast` belongs to a backlog. */
   listen(listener) {
     this.#listeners.add(listener);
-    return () => this.#listeners.delete(listener);
+  }
+
+  /** Call `reload` whenever events may have been missed. The state is not "on" until its promise is fulfilled. */
+  addView(reload) {
+    this.#views.add(reload);
   }
 
   /** Call `observer` with {after, until, reason} for each span of skipped revisions, and with null when the state changes.
-   * The reason is "flood", "compacted" or "denied". A "denied" span has no `until`. */
+   * The reason is "flood", "compacted", "restored" or "denied". A "denied" span has no `until`. */
   observe(observer) {
     this.#observers.add(observer);
   }
 
-  async #run() {
+  #close() {
+    this.#stop?.abort();
+    if (this.state !== "none") this.#setState("off");
+  }
+
+  async #run(areViewsCurrent = false) {
     this.#stop?.abort();
     if (this.#isStopped) return;
     if (!this.ranges.length) return this.#setState("none");
-    const stop = (this.#stop = new AbortController());
-    while (!stop.signal.aborted) {
-      const outcome = await this.#watch(stop.signal).catch((error) => (isKind(error, "denied") ? "denied" : null));
-      if (stop.signal.aborted) return;
+    const { signal } = (this.#stop = new AbortController());
+    for (let reloads = !areViewsCurrent; !signal.aborted; reloads = true) {
+      const outcome = await this.#connect(reloads, signal).catch((error) => error);
+      if (signal.aborted) return;
       if (outcome === "compacted") continue;
       this.#setState(outcome === "flood" ? "busy" : "off");
-      await new Promise((go) => setTimeout(go, outcome === "flood" ? PAUSE_MS : 1000));
-      if (outcome === "denied" && !stop.signal.aborted) await this.#reloadPermissions();
+      await new Promise((go) => setTimeout(go, outcome === "flood" ? PAUSE_MS : RETRY_MS));
+      if (isKind(outcome, "denied") && !signal.aborted) await this.#reloadPermissions();
     }
   }
 
   async #reloadPermissions() {
     const [before, after] = [JSON.stringify(this.ranges), smallest(this.revisions)];
     await this.ondenied();
-    if (JSON.stringify(this.ranges) !== before) this.#observers.forEach((observer) => observer({ after, reason: "denied" }));
+    if (JSON.stringify(this.ranges) !== before) this.#report({ after, reason: "denied" });
+  }
+
+  async #connect(reloads, signal) {
+    const { cluster, revision: now } = await this.#readHeader(signal);
+    const isRestored = await this.#isRestored(cluster, now, signal);
+    signal.throwIfAborted();
+    if (this.state !== "busy") this.#setState("behind");
+    this.#history = { cluster, revision: now, put: isRestored ? null : this.#history.put };
+    if (isRestored) this.#restart(now);
+    this.revisions = this.revisions.map((seen) => seen || now);
+    this.since ||= now;
+    if (this.#tail) this.#skipTo(now - this.#tail, "flood");
+    this.#tail = null;
+    if (reloads || isRestored) await Promise.all([...this.#views].map((reload) => reload()));
+    signal.throwIfAborted();
+    return this.#watch(now, signal);
+  }
+
+  async #readHeader(signal) {
+    const request = { key: toBase64(this.ranges[0].start), count_only: true };
+    const { header } = await call("v3/kv/range", request, { signal, timeoutMs: READ_MS, isBackground: true });
+    return { cluster: header.cluster_id, revision: BigInt(header.revision) };
+  }
+
+  /** A restored cluster can reach the old revision again before the page reconnects. It then lacks the last put. */
+  async #isRestored(cluster, now, signal) {
+    const { cluster: before, revision, put } = this.#history;
+    if ((before && before !== cluster) || now < revision) return true;
+    const found = put && (await read(put.key, "", { revision: put.revision, keys_only: true }, { signal, isBackground: true }).catch(nullIf("compacted")));
+    return Boolean(found) && found.kvs[0]?.revision !== put.revision;
+  }
+
+  #restart(now) {
+    const after = largest(this.revisions);
+    this.revisions = this.ranges.map(() => now);
+    this.since = now;
+    this.#report({ after, until: now, reason: "restored" });
+  }
+
+  #skipTo(revision, reason) {
+    const after = smallest(this.revisions);
+    this.revisions = this.revisions.map((seen) => largest([seen, revision]));
+    if (revision > after) this.#report({ after, until: revision, reason });
   }
 
   /** Deliver events until the stream ends. Returns "flood" or "compacted" if that is why it ended. */
-  async #watch(signal) {
+  async #watch(now, signal) {
     const { ranges } = this;
     const requests = ranges.map(({ start, end }, at) => ({
-      create_request: {
-        key: toBase64(start),
-        range_end: toBase64(end),
-        start_revision: this.#skipping ? 0n : this.revisions[at] + 1n,
-        watch_id: at + 1,
-      },
+      create_request: { key: toBase64(start), range_end: toBase64(end), start_revision: this.revisions[at] + 1n, watch_id: at + 1 },
     }));
-    const begun = []; // the revision at which each watch was created
+    const dead = new AbortController();
+    const stop = AbortSignal.any([signal, dead.signal]);
+    const backlog = new Volume();
+    let recent = { second: 0, volume: null };
     let missing = requests.length; // watches that are not created yet
-    for await (const response of lines("v3/watch", requests, signal)) {
-      if (signal.aborted) return null;
-      const at = Number(response.watch_id) - 1;
-      if (response.canceled) return this.#canceled(response);
-      if (response.created) {
-        missing -= 1;
-        begun[at] = BigInt(response.header.revision);
-        if (this.#skipping && !missing) this.#skipTo(begun);
-        this.#setState("on");
+    let catchingUp, silence = this.#checkSilence(dead, stop);
+    try {
+      for await (const response of lines("v3/watch", requests, stop)) {
+        stop.throwIfAborted();
+        if (response.canceled) return this.#canceled(response);
+        if (response.created) missing -= 1;
+        const changes = this.#deliver(response, now);
+        const isPast = response.created ? smallest(this.revisions) < now : changes.at(-1)?.kv.revision < now;
+        clearTimeout(catchingUp);
+        if (!missing && isPast) catchingUp = setTimeout(() => stop.aborted || this.#setState("on"), BACKLOG_END_MS);
+        if (this.state !== "busy" || !isPast) this.#setState(missing || isPast ? "behind" : "on");
+        if (!changes.length) continue;
+        clearInterval(silence);
+        silence = this.#checkSilence(dead, stop);
+        const second = Math.floor(Date.now() / 1000);
+        if (recent.second !== second) recent = { second, volume: new Volume() };
+        this.#tail = changes[0].isPast ? backlog.add(changes, BACKLOG_MAX) : recent.volume.add(changes, CHANGES_MAX);
+        if (this.#tail) return "flood";
       }
-      const changes = (response.events ?? []).map(({ type = "PUT", kv }) => {
-        const now = pair(kv);
-        return { kind: type, kv: now, isNew: type === "PUT" && now.version === 1n, range: ranges[at] };
-      });
-      if (!changes.length) continue;
-      if (this.#skipping) {
-        begun[at] = changes.at(-1).kv.revision; // listeners are about to reload everything
-        continue;
-      }
-      this.revisions[at] = changes.at(-1).kv.revision;
-      this.#listeners.forEach((listener) => listener(changes));
-      if (this.#isFlood(changes.length)) {
-        this.#skipping = "flood";
-        return "flood";
-      }
+      return null;
+    } finally {
+      clearTimeout(catchingUp);
+      clearInterval(silence);
+      dead.abort();
     }
-    return null;
+  }
+
+  #deliver({ events = [], watch_id: id }, now) {
+    const at = Number(id) - 1;
+    const changes = events.map(({ type = "PUT", kv: encoded }) => {
+      const kv = pair(encoded);
+      return { kind: type, kv, isNew: type === "PUT" && kv.version === 1n, isPast: kv.revision <= now, range: this.ranges[at] };
+    });
+    if (!changes.length) return changes;
+    const put = changes.findLast(({ kind }) => kind === "PUT")?.kv;
+    if (put) this.#history.put = { key: put.key, revision: put.revision };
+    this.revisions[at] = changes.at(-1).kv.revision;
+    this.#history.revision = largest([this.#history.revision, this.revisions[at]]);
+    this.#listeners.forEach((listener) => listener(changes));
+    return changes;
+  }
+
+  /** A browser cannot tell a dead stream from a silent one. Abort the stream if a read fails, or if a
+   * watch on all keys has not reported a revision that the previous read has seen. Returns the timer. */
+  #checkSilence(dead, signal) {
+    let expected = 0n;
+    const isAll = this.ranges.some(({ start, end }) => start === "\0" && end === "\0");
+    return setInterval(async () => {
+      const header = await this.#readHeader(signal).catch(() => null);
+      if (!header || (isAll && expected > this.#history.revision)) dead.abort();
+      expected = header?.revision;
+    }, SILENCE_MS);
   }
 
   #canceled({ cancel_reason: reason = "", compact_revision: revision = 0 }) {
     if (!BigInt(revision)) throw cancelError(reason);
-    this.#skipping = "compacted";
-    if (this.wantsHistory) this.#skipTo(this.revisions.map((seen) => largest([seen, BigInt(revision)])));
+    this.#skipTo(BigInt(revision), "compacted");
     return "compacted";
   }
 
-  /** Continue after these revisions, and report the gap. */
-  #skipTo(revisions) {
-    const gap = { after: smallest(this.revisions), until: largest(revisions), reason: this.#skipping };
-    this.revisions = revisions;
-    this.#skipping = null;
-    this.since ||= smallest(revisions);
-    if (gap.reason !== "start" && gap.until > gap.after) this.#observers.forEach((observer) => observer(gap));
-    this.#listeners.forEach((listener) => listener(null));
-  }
-
-  /** Count a response's events. One large response, such as the deletion of a big prefix, is not a flood. */
-  #isFlood(count) {
-    const second = Math.floor(Date.now() / 1000);
-    const { total, biggest } = this.#seen.second === second ? this.#seen : { total: 0, biggest: 0 };
-    this.#seen = { second, total: total + count, biggest: Math.max(biggest, count) };
-    return this.#seen.total - this.#seen.biggest > CHANGES_MAX;
+  #report(gap) {
+    this.#observers.forEach((observer) => observer(gap));
   }
 
   #setState(state) {
     if (state === this.state) return;
     this.state = state;
     this.onstate(state);
-    this.#observers.forEach((observer) => observer(null));
+    this.#report(null);
   }
 }
 

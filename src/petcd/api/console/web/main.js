@@ -6,10 +6,12 @@ import { attempt, button, fill, h, icon, iconButton, note } from "./dom.js";
 import { AuditPage } from "./audit.js";
 import { ClusterPage } from "./cluster.js";
 import { required, textField } from "./fields.js";
+import { LoginError } from "./errors.js";
 import { health, whyUnavailable } from "./health.js";
 import { KeysPage } from "./keys.js";
 import { LeasesPage } from "./leases.js";
 import { live } from "./live.js";
+import { followLogouts, isLoggingOut, logOut, noteLogin, reloadNow } from "./logout.js";
 import { mode } from "./mode.js";
 import { OverviewPage } from "./overview.js";
 import { preferences } from "./preferences.js";
@@ -76,7 +78,7 @@ function changeTheme() {
 }
 
 /** The pages of an expired session stay open, because they can have unsaved input. */
-const isBlocked = () => health.isStarting || (health.needsLogin && keysState !== "ready");
+const isBlocked = () => health.isStarting || (health.needsLogin && keysState !== "ready") || (health.isLoginImpossible && keysState instanceof LoginError);
 
 async function route() {
   if (location.hash.startsWith("#key=")) return location.reload(); // the URL of a restarted `petcd console`
@@ -105,7 +107,7 @@ function needLogin() {
 
 async function askForLogin() {
   await hasHealth;
-  if (health.isLoginImpossible) return false;
+  if (health.isLoginImpossible || isLoggingOut()) return false;
   const before = lastUser;
   const { certificate } = session;
   session.end();
@@ -117,6 +119,7 @@ async function askForLogin() {
   const enter = async ({ name, password }) => {
     const { token } = await call("v3/auth/authenticate", { name, password }, { isBackground: true });
     session.begin(name, token);
+    noteLogin();
     lastUser = name;
   };
   const body = h("p", { class: "quiet" }, text);
@@ -128,20 +131,15 @@ async function askForLogin() {
 }
 
 function showUser() {
-  const leave = () => { session.end(); location.reload(); };
   if (health.needsLogin) update(who, !health.isLoginImpossible && button(t("Log in"), () => needLogin(), "primary"));
   else if (session.certificate) update(who, [h("b", { title: session.certificate }, session.certificate), " ", button(t("Log in"), () => needLogin(), "link")]);
-  else update(who, session.user && [h("b", { title: session.user }, session.user), " ", button(t("Log out"), leave, "link")]);
+  else update(who, session.user && [h("b", { title: session.user }, session.user), " ", button(t("Log out"), logOut, "link")]);
 }
 
 /** Reload after the user changed, so that the new user cannot see the previous user's data. */
 function reloadForUser(before) {
-  if (before) {
-    addEventListener("beforeunload", (event) => event.stopImmediatePropagation(), { capture: true }); // skip the unsaved-changes prompt
-    location.reload();
-  } else {
-    attempt(() => made.keys.start());
-  }
+  if (before) reloadNow();
+  else attempt(() => made.keys.start());
 }
 
 // -- start ----------------------------------------------------------------------------------------
@@ -159,19 +157,20 @@ async function begin() {
 }
 
 function showHealth() {
+  if (health.needsLogin || health.error?.status === 0) live.distrust();
   showState();
   showUser();
   const before = unavailable;
-  unavailable = isBlocked() ? whyUnavailable() : "";
+  unavailable = isBlocked() ? whyUnavailable(keysState instanceof LoginError) : "";
   if (unavailable !== before && !made.overview.element.isConnected) route();
 }
 
 /** Show the state of the shared watch. A watch stays connected while the cluster is unhealthy, so the health takes precedence. */
 function showState() {
   const { report, urgent } = health;
-  const isConnecting = live.state === "off" && (keysState === "loading" || health.needsLogin);
+  const isConnecting = live.state === "off" && (keysState === "loading" || (health.needsLogin && keysState !== "ready"));
   const name = report && !report.has_quorum ? "no-quorum" : health.isStarting ? "starting" : urgent.length && live.state === "on" ? "degraded" : isConnecting ? "" : live.state;
-  const texts = { on: t("live"), off: t("disconnected"), none: t("no readable keys"), busy: t("high write rate: refreshing periodically") };
+  const texts = { on: t("live"), behind: t("catching up"), off: health.needsLogin ? t("login expired") : t("disconnected"), none: t("no readable keys"), busy: t("high write rate: refreshing periodically") };
   const text = { ...texts, starting: t("starting"), degraded: t("degraded"), "no-quorum": t("no quorum") }[name] ?? "";
   state.dataset.state = name;
   if (state.textContent !== text) state.textContent = text;
@@ -181,12 +180,18 @@ hooks.needLogin = needLogin;
 live.onstate = showState;
 health.listen(showHealth);
 live.ondenied = () => attempt(() => made.keys.start());
+live.observe((gap) => {
+  if (gap?.reason !== "restored") return;
+  note(t("The cluster was restored or replaced, so this page has reloaded its data."));
+  attempt(() => made.keys.start()); // The permissions can differ too.
+});
 if (preferences.getItem("theme")) document.documentElement.dataset.theme = preferences.getItem("theme");
 const key = /^#key=([\w-]*)/.exec(location.hash);
 if (key) {
   sessionStorage.setItem("key", key[1]);
   history.replaceState(null, "", "#/overview");
 }
+await followLogouts();
 await useCertificate();
 frame();
 showUser();

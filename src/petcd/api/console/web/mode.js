@@ -20,7 +20,7 @@ export const mode = {
 };
 if (!mode.isFixed && sessionStorage.getItem("read-only")) root.dataset.readOnly = "tab";
 
-const READING = /^(console\/api\/(changes|children|search|check-yaml|audit-log|members|samples|doctor|usage|top)|v3\/(kv\/range|watch|lease\/(timetolive|leases)|cluster\/member\/list|maintenance\/(status|hash|hashkv|snapshot)|auth\/(authenticate|status|(user|role)\/(get|list)))$)/;
+const READING = /^(console\/api\/(changes|children|search|check-yaml|audit-log|members|samples|doctor|usage|top|logout|recipes?|jobs)|v3\/(kv\/range|watch|lease\/(timetolive|leases)|cluster\/member\/list|maintenance\/(status|hash|hashkv|snapshot)|auth\/(authenticate|status|(user|role)\/(get|list)))$)/;
 
 /** Return whether a request can modify the cluster. */
 export const isChange = (path, body) => !READING.test(path) && !(path === "v3/maintenance/alarm" && body.action === "GET");

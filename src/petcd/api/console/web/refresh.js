@@ -38,7 +38,7 @@ function merge(old, fresh) {
   return [...old.childNodes].forEach((node, at) => {
     if (node.open) nodes[at].open = true; // a <details> element that the user has expanded
     if (node.isEqualNode(nodes[at])) return;
-    if (node.localName !== "button" && node.cloneNode().isEqualNode(nodes[at].cloneNode())) merge(node, nodes[at]);
+    if (!node.matches?.("button, [data-whole]") && node.cloneNode().isEqualNode(nodes[at].cloneNode())) merge(node, nodes[at]);
     else node.replaceWith(nodes[at]);
   });
 }

@@ -14,12 +14,14 @@ import { endOf } from "./bytes.js";
 export class Tree {
   root = { key: "", depth: -1, isBranch: true, open: true, children: [], next: null };
   onchange = () => {};
+  #outdated = null; // the root whose rows are shown until `begin` has loaded the new root
 
   /** Initialize the tree from the user's readable ranges. Unless the user can read all keys, each
-   * range becomes a child of the root, even if it is empty. */
+   * range becomes a child of the root, even if it is empty. Open folders stay open. */
   async begin(ranges) {
     const isAll = ranges.length === 1 && ranges[0].start === "\0";
     const root = { ...ranges[0], key: "", depth: -1, isBranch: true, open: true, children: null, next: null };
+    const before = (this.#outdated ??= this.root);
     this.root = root;
     this.revision = 0n;
     if (isAll) {
@@ -39,14 +41,28 @@ export class Tree {
       }));
     }
     const [first, ...others] = root.children;
-    if (first?.isBranch && !others.length) await this.open(first);
+    if (before.children?.length) await this.#reopen(root, before);
+    else if (first?.isBranch && !others.length) await this.open(first);
+    if (this.root === root) this.#outdated = null;
     this.onchange();
     return { revision: this.revision }; // of the first page; later pages record their own revision
   }
 
+  /** Load and expand as much of `node` as was visible of its predecessor. */
+  async #reopen(node, before) {
+    node.open = true;
+    if (before.from > node.start) await this.listFrom(node, before.from);
+    while (!node.children || (node.next && node.children.length < before.children?.length)) await this.load(node);
+    for (const old of (before.children ?? []).filter(({ open }) => open)) {
+      const child = node.children.find(({ isBranch, start, end }) => isBranch && start === old.start && end === old.end);
+      if (child) await this.#reopen(child, old);
+    }
+  }
+
   /** The number of keys, as far as it is known. */
   get total() {
-    return (this.root.total ?? 0) || (this.root.children ?? []).reduce((sum, child) => sum + (child.count ?? child.total ?? 0), 0);
+    const root = this.#outdated ?? this.root;
+    return (root.total ?? 0) || (root.children ?? []).reduce((sum, child) => sum + (child.count ?? child.total ?? 0), 0);
   }
 
   /** Load the next page of a node's children. */
@@ -89,7 +105,7 @@ export class Tree {
     this.onchange();
   }
 
-  rows(node = this.root, rows = []) {
+  rows(node = this.#outdated ?? this.root, rows = []) {
     if (node.from > node.start) rows.push({ earlier: node, depth: node.depth + 1 });
     for (const child of node.children ?? []) {
       rows.push(child);
@@ -156,7 +172,7 @@ export class Tree {
   #insert(parent, key) {
     if (parent.next && key >= parent.next) return null;
     const name = childName(parent, key);
-    const node = this.#node({ key: name, count: 1, isBranch: name.endsWith("/") && name !== key }, parent);
+    const node = this.#node({ key: name, count: 1, isBranch: name.endsWith("/") && name !== parent.key }, parent);
     parent.children.splice(indexIn(parent.children, node.key), 0, node);
     return node;
   }

@@ -2,7 +2,7 @@
 // data of `petcd usage` and `petcd top`.
 
 import { call } from "./api.js";
-import { fromBase64, show, size, toBase64, toPath } from "./bytes.js";
+import { fromBase64, headOf, show, size, toBase64, toPath } from "./bytes.js";
 import { numbers, short, svg } from "./charts.js";
 import { h, select } from "./dom.js";
 import { table } from "./members.js";
@@ -94,7 +94,7 @@ function details({ keys, history_bytes: history, writes }, windowMs) {
 }
 
 function keyList(title, rows = [], field) {
-  const name = (row) => (row.is_cut ? h("code", {}, `${show(row.name)}…`) : h("a", { href: `#/keys/${toPath(row.name)}`, title: show(row.name) }, h("code", {}, show(row.name))));
+  const name = (row) => (row.is_cut ? h("code", {}, `${show(headOf(row.name, row.name.length - 1))}…`) : h("a", { href: `#/keys/${toPath(row.name)}`, title: show(row.name) }, h("code", {}, show(row.name))));
   return rows.length > 0 && h("div", {}, h("h3", {}, title),
     h("ol", {}, rows.slice(0, KEYS_SHOWN).map(stored).map((row) => h("li", {}, name(row), h("span", { class: "quiet" }, size(row[field]))))));
 }

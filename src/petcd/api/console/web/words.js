@@ -3,11 +3,12 @@
 import { CHINESE } from "./chinese.js";
 import { DIALOGS } from "./chinese_dialogs.js";
 import { ERRORS } from "./chinese_errors.js";
+import { LIVE } from "./chinese_live.js";
 import { preferences } from "./preferences.js";
 
 const saved = preferences.getItem("language");
 export const language = (saved ?? navigator.language).startsWith("zh") ? "zh" : "en";
-const words = language === "zh" ? { ...CHINESE, ...DIALOGS, ...ERRORS } : {};
+const words = language === "zh" ? { ...CHINESE, ...DIALOGS, ...ERRORS, ...LIVE } : {};
 document.documentElement.lang = language;
 
 export function t(text, values = {}) {
