@@ -137,15 +137,16 @@ def test_the_smallest_quota_decides(load):
     assert {each["quota_bytes"] for each in run.log.of(retention.EARLY)} == {QUOTA // 2}
 
 
-def test_the_full_disk_of_a_member_that_is_down_shortens_no_history(load, monkeypatch):
+@pytest.mark.parametrize("is_down", [False, True])
+def test_a_full_disk_shortens_the_history_only_while_its_member_runs(load, is_down):
     run = load("abc")
     node = run.cluster[run.cluster.followers()[0]]
-    node.engine.runtime.quota_bytes = 1000
-    monkeypatch.setattr(node.engine.cycles, "hooks", [])  # They would measure the disk again.
+    node.store.is_low = True
     run.cluster.run(20)
-    run.cluster.stop(node.name)
+    if is_down:
+        run.cluster.stop(node.name)
     run.run(330, fills_s=2000)
-    assert run.compacted == 0
+    assert (run.compacted == 0) == is_down
 
 
 def test_the_floor_is_kept_and_the_alarm_clears_once_history_may_go(load):
