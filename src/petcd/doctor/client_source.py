@@ -18,6 +18,7 @@ from petcd.client.aio.connection import Connection
 from petcd.client.aio.io import Io
 from petcd.client.dialing import DialError, DialTimeout
 from petcd.client.endpoint import Endpoint, parse_endpoint
+from petcd.client.failures import Failure, failure_in
 from petcd.client.methods import Metadata
 from petcd.client.tls import ClientTls
 from petcd.doctor import pages
@@ -428,7 +429,7 @@ class ClientSource:
                 raise e.Internal(f"malformed response: {error}") from None
             except e.ClientError as error:
                 is_new = self._io.now() < self._token_new_until_s
-                if not is_new or e.INVALID_AUTH_TOKEN.partition(": ")[2] not in error.message:
+                if not is_new or failure_in(error.message) is not Failure.INVALID_TOKEN:
                     raise
             await asyncio.sleep(_TOKEN_RETRY_S)
         raise e.Unavailable("the connection was closed")
@@ -505,7 +506,7 @@ class ClientSource:
         except e.OutOfRange:
             return None
         except e.ClientError as error:
-            is_denied = e.PERMISSION_DENIED.partition(": ")[2] in error.message
+            is_denied = failure_in(error.message) is Failure.PERMISSION_DENIED
             raise NotCheckable("needs_root" if is_denied else "failed") from None
         current = 0 if found.header is None else found.header.revision
         return KeyHash(revision or current, found.compact_revision, found.hash)
