@@ -17,8 +17,8 @@ client's format: `rpc error: code = ... desc = ...`.
 
 lazy from typing import Self
 
-from petcd.client.failures import Failure, failure_in
 from petcd.transport.grpc_status import NOT_APPLIED, status_text
+lazy from petcd.client.failures import Failure, failure_in
 lazy from petcd.transport.http2.client_call import ClientCall
 
 CONTEXT_DEADLINE = "context deadline exceeded"
@@ -276,7 +276,6 @@ class BadValue(ClientError, ValueError):
 
 TRANSIENT = (Unavailable, DeadlineExceeded, OutcomeUnknown, Overloaded)
 """The classes of the errors after which a retry may succeed. `is_transient` is more exact."""
-_LASTING = (Failure.TLS, Failure.NOT_GRPC, Failure.NO_SPACE)
 
 
 def timeout_cause(error: DeadlineExceeded) -> str:
@@ -291,7 +290,8 @@ def is_transient(error: ClientError) -> bool:
     A timeout is not transient if TLS or the protocol was the reason that no connection was made,
     and an unknown outcome is not transient if the storage quota was exceeded.
     """
-    return isinstance(error, TRANSIENT) and failure_in(error.message) not in _LASTING
+    lasting = (Failure.TLS, Failure.NOT_GRPC, Failure.NO_SPACE)
+    return isinstance(error, TRANSIENT) and failure_in(error.message) not in lasting
 
 
 def error_of(code: int, message: str, unprocessed: bool = False) -> ClientError:
