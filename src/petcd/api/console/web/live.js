@@ -83,7 +83,7 @@ export class Live {
     this.#isStopped = false;
     if (isSame) return void this.#run(); // continue where the old watches stopped, so that there is no gap
     this.revisions = Array.isArray(revision) ? revision : ranges.map(() => revision);
-    this.#history = { cluster: this.#history.cluster, revision: largest(this.revisions), put: null };
+    this.#history = { cluster: "", revision: largest(this.revisions), put: null };
     this.#tail = null;
     this.since ||= smallest(this.revisions);
     this.#run(isFirst && this.since > 0);

@@ -98,7 +98,7 @@ export class QueueJobs {
     /** @param {boolean} revives */
     const act = (revives) => () => startAction(() => this.#change(job, revives).finally(this.#refresh));
     return h("tr", { "data-key": `${job.id} ${job.revision}` },
-      h("td", {}, h("a", { href: `#/keys/${toPath(key)}` }, h("code", {}, show(fromBase64(job.id))))),
+      h("td", { class: "job" }, h("a", { href: `#/keys/${toPath(key)}` }, h("code", {}, show(fromBase64(job.id))))),
       h("td", { class: "word" }, job.is_unread ? t("Unread") : STATES[job.state]),
       h("td", { class: "number", "data-name": t("Priority") }, job.priority ?? "0"),
       h("td", { class: "number", "data-name": t("Attempts") }, job.attempts ?? "0"),
