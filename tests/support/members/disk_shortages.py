@@ -101,10 +101,12 @@ def draw(seed: int) -> Case:
     members = random.choice((1, 3, 3, 3))
     victims = random.choice((FOLLOWER, LEADER, MAJORITY, STUCK, ALL)) if members > 1 else ALL
     disks = random.choice((SHARED, SHARED, DATA, BOTH, DATA if cause == OWN_DATA else WAL))
-    value_bytes = random.choice((600, 1500, 4100, 30_000))
+    value_bytes, file_system = random.choice((600, 1500, 4100, 30_000)), FILE_SYSTEMS[seed % 3]
+    # On btrfs, a compaction can take minutes while another program keeps requesting space.
+    can_compact = (file_system, cause) != ("btrfs", GREEDY)
     return Case(
         seed=seed,
-        file_system=FILE_SYSTEMS[seed % 3],
+        file_system=file_system,
         members=members,
         victims=victims,
         disks=DATA if (victims, disks) == (STUCK, WAL) else disks,
@@ -112,7 +114,7 @@ def draw(seed: int) -> Case:
         is_slow=random.random() < 0.4,
         value_bytes=value_bytes,
         events=tuple(random.sample((STOP, KILL, DOWNLOAD, DEFRAG), random.randint(1, 3))),
-        has_delete=random.random() < 0.7,
+        has_delete=random.random() < 0.7 and can_compact,
         has_laggard=victims in (FOLLOWER, MAJORITY) and random.random() < 0.4,
         has_quota=seed % 4 != 0,
         has_backup=random.random() < 0.3,
