@@ -49,7 +49,7 @@ def run(session: Session) -> None:
     outage = Outage(flags.seconds("lost-after"), report)
     renderer = Renderer(session.console, wanted, noop=flags.boolean("noop"))
     if flags.boolean("onetime") or flags.boolean("noop"):
-        with _exit_codes(), _open_reader(session, wanted, outage) as reader:
+        with _exit_codes(), _open_reader(session, wanted) as reader:
             if failed := renderer.update(reader.read(), reader.revisions):
                 raise CommandError(ERROR, f"{failed} of the files could not be updated")
         return
@@ -61,7 +61,7 @@ def run(session: Session) -> None:
     )
     with _exit_codes(), suppress(KeyboardInterrupt):  # Ctrl-C or SIGTERM is the normal way to stop
         while True:
-            with _open_reader(session, wanted, outage) as reader:
+            with _open_reader(session, wanted) as reader:
                 follow(reader, renderer, outage)
             try:
                 wanted = _checked(session, load())
@@ -72,7 +72,7 @@ def run(session: Session) -> None:
 
 def _checked(session: Session, wanted: list[Resource]) -> list[Resource]:
     """Raise ReadFailed if the user may not read the keys, which would end the command."""
-    with suppress(Unreachable), _open_reader(session, wanted, Outage(0, print)) as reader:
+    with suppress(Unreachable), _open_reader(session, wanted) as reader:
         reader.read()
     return wanted
 
@@ -137,7 +137,7 @@ def _exit_codes() -> Iterator[None]:
 
 
 @contextmanager
-def _open_reader(session: Session, wanted: Sequence[Resource], outage: Outage) -> Iterator[Reader]:
+def _open_reader(session: Session, wanted: Sequence[Resource]) -> Iterator[Reader]:
     """Connect to the API that `--api` selects. Raises CommandError."""
     timeout_s, keys = session.timeout_s, [key for resource in wanted for key in resource.keys]
     if session.flags.integer("api") == 2:
@@ -156,7 +156,6 @@ def _open_reader(session: Session, wanted: Sequence[Resource], outage: Outage) -
         yield V3Reader(
             channel,
             keys,
-            outage,
             timeout_s=timeout_s,
             page_timeout_s=page_timeout_s,
             on_empty=partial(_check_v2_is_empty, session, keys),

@@ -46,8 +46,9 @@ from petcd.client.v2.keys import Keys, Node
 from petcd.client.watch_session import WatchUpdate
 from petcd.tools.config_render.resources import is_below
 from petcd.wire.header import ResponseHeader
-from petcd.wire.kv import TxnRequest, TxnResponse
+from petcd.wire.kv import RangeResponse, SortOrder, SortTarget, TxnRequest, TxnResponse
 from petcd.wire.ranges import prefix_end
+from petcd.wire.walking import bytes_text
 from petcd.wire.watch import WatchCreateRequest
 
 NOT_FOUND: Final = 100
@@ -100,7 +101,7 @@ class Reader(Protocol):
         """Block until a key has changed since `read`, or may have changed during an outage.
 
         `tick` is called about every `TICK_S` seconds, and ends the wait by returning True.
-        Raises WatchCanceled or OutageTooLong if changes can no longer be detected.
+        Raises WatchCanceled if changes can no longer be detected.
         """
 
 
@@ -138,6 +139,21 @@ class _Contents(NamedTuple):
     values: dict[str, str]
     revisions: dict[str, int]
 
+    def newest(self) -> int:
+        """Return the highest modification revision, or 0 if there are no keys."""
+        return max(self.revisions.values(), default=0)
+
+    def matches(self, probed: RangeResponse) -> bool:
+        """Return whether the range still has this many keys, and the same newest key.
+
+        A put adds a newer key, and a delete alone lowers the count. A restore from a backup removes
+        the newest key, or undoes a delete.
+        """
+        if probed.count != len(self.values) or not probed.kvs:
+            return probed.count == len(self.values) == 0
+        key, revision = bytes_text(probed.kvs[0].key), probed.kvs[0].mod_revision
+        return revision == self.revisions.get(key) == self.newest()
+
 
 class _Snapshot:
     """Reads several key ranges as one consistent snapshot. The first response determines the
@@ -155,31 +171,27 @@ class _Snapshot:
         self._unchanged: dict[_Range, _Contents] = {}
 
     def reuse(self, ranges: dict[_Range, _Contents], revision: int) -> None:
-        """Find out which of the `ranges`, as read at `revision`, need not be read again.
-
-        A range is unchanged if it has no newer key, and the same number of keys.
-        """
+        """Find out which of the `ranges`, as read at `revision`, need not be read again."""
         # A rejection, for example of so many operations, only means that the ranges are read.
         with suppress(InvalidArgument, PermissionDenied):
-            for batch in batched(ranges, PROBES_MAX, strict=False):
-                response = self._probe(batch, revision)
+            for batch in batched(ranges.items(), PROBES_MAX, strict=False):
+                response = self._probe(batch)
                 self.revision = self.revision or (response.header or ResponseHeader()).revision
                 if self.revision < revision:  # The cluster was restored.
                     return
-                for each, result in zip(batch, response.responses, strict=True):
-                    found = result.response_range
-                    if found and not found.kvs and found.count == len(ranges[each].values):
-                        self._unchanged[each] = ranges[each]
+                for (each, known), result in zip(batch, response.responses, strict=True):
+                    if result.response_range and known.matches(result.response_range):
+                        self._unchanged[each] = known
 
-    def _probe(self, ranges: Sequence[_Range], revision: int) -> TxnResponse:
-        """Request the count of each range, and one key that is newer than `revision`."""
-        newer = {
-            "limit": 1,
-            "revision": self.revision,
-            "keys_only": True,
-            "min_mod_revision": revision + 1,
-        }
-        probes = [{"request_range": {"key": key, "range_end": end, **newer}} for key, end in ranges]
+    def _probe(self, ranges: Sequence[tuple[_Range, _Contents]]) -> TxnResponse:
+        """Request the count of each range, and its newest key unless that is older than before."""
+        newest = {"limit": 1, "revision": self.revision, "keys_only": True}
+        newest |= {"sort_order": SortOrder.DESCEND, "sort_target": SortTarget.MOD}
+        reads = [
+            {"key": key, "range_end": end, **newest, "min_mod_revision": known.newest()}
+            for (key, end), known in ranges
+        ]
+        probes = [{"request_range": read} for read in reads]
         request = TxnRequest.encode_fields({"success": probes})
         return self._send(Call(methods.TXN, request, TxnResponse.decode, True, "find changes"))
 
@@ -225,8 +237,7 @@ def _is_in_trees(key: str, trees: set[str]) -> bool:
 
 
 def _decoded(pair: KeyValue[bytes]) -> tuple[str, str]:
-    key, value = pair.raw_key, pair.raw_value
-    return key.decode("utf-8", "surrogateescape"), value.decode("utf-8", "surrogateescape")
+    return bytes_text(pair.raw_key), bytes_text(pair.raw_value)
 
 
 class V3Reader:
@@ -243,7 +254,6 @@ class V3Reader:
         self,
         channel: Channel,
         keys: Sequence[Sequence[str]],
-        outage: Outage,
         *,
         timeout_s: float,
         page_timeout_s: float,
@@ -261,7 +271,6 @@ class V3Reader:
         self._calls = Calls(channel, timeout_s)
         self._page_timeout_s = page_timeout_s
         self._keys = keys
-        self._outage = outage
         self._on_empty = on_empty
         self._revision = 0
         self._ranges: dict[_Range, _Contents] = {}
@@ -311,20 +320,13 @@ class V3Reader:
         self._watcher = None
 
     def wait(self, tick: Callable[[], bool]) -> None:
-        watcher, was_lost = self._watcher or self._start_watcher(), False
+        watcher = self._watcher or self._start_watcher()
         while not tick():
-            if watcher.opened() is None:
-                self._outage.begin()
-                was_lost = True
-                continue
-            if was_lost:
-                # Return, so that the caller reads all keys again. During the outage the cluster may
-                # have been restored from a backup. The watch would not report such a rollback to an
-                # older revision.
-                self._close_watcher()
-                return
-            updates = watcher.wait(time.monotonic() + TICK_S)
-            if self._is_broken:  # The next read reports an outage, and is correct after a restore.
+            is_open = watcher.opened() is not None
+            updates = watcher.wait(time.monotonic() + TICK_S) if is_open else []
+            # The next read reports an outage. It is also correct after a restore, which the watch
+            # might not notice.
+            if self._is_broken or not is_open:
                 self._close_watcher()
                 time.sleep(max(self._retry_at - time.monotonic(), 0))
                 return

@@ -28,7 +28,7 @@ from petcd.client.v2.errors import ClusterUnavailable, DeadlinePassed, EndpointF
 from petcd.tools import config_render
 from petcd.tools.config_render import readers
 from petcd.tools.config_render import renderer as renderer_module
-from petcd.tools.config_render.readers import Outage, Unreachable, V2Reader, V3Reader
+from petcd.tools.config_render.readers import Unreachable, V2Reader, V3Reader
 from petcd.tools.config_render.resources import resources
 from tests.support.tools.confd_site import KEYS, TEMPLATE, WANTED, Site
 
@@ -221,13 +221,7 @@ def v3_reader(server: petcd.Server, keys: list[str]) -> Iterator[V3Reader]:
     flags.parse([f"--endpoints={server.endpoint}"])
     console = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
     with closing(Session(flags, ROOT.flags, {}, console)) as session:
-        yield V3Reader(
-            session.channel,
-            [[key] for key in keys],
-            Outage(0, print),
-            timeout_s=5,
-            page_timeout_s=5,
-        )
+        yield V3Reader(session.channel, [[key] for key in keys], timeout_s=5, page_timeout_s=5)
 
 
 def test_a_change_that_was_compacted_before_it_was_seen_still_counts(
@@ -266,6 +260,36 @@ def test_after_a_change_only_the_changed_ranges_are_read(monkeypatch, operations
             assert reader.read() == {pair.key: pair.value for pair in stored}
             assert reader.revisions == {pair.key: pair.revision for pair in stored}
             assert len(scans) <= 3 or operations_max < readers.PROBES_MAX
+
+
+@pytest.mark.parametrize("others", [0, 2, 3])
+def test_a_restore_between_a_change_and_its_read_leaves_no_old_value(others: int) -> None:
+    """The newest key is older than before, as old, or newer but still below the read's revision."""
+    with petcd.Server() as lost, lost.client() as client, v3_reader(lost, ["/web"]) as reader:
+        for key in ("/web/a", "/web/b", "/x", "/x", "/web/b", "/x"):
+            client.put(key, "lost")
+        reader.read()
+        client.put("/web/a", "lost")
+        reader.wait(bool)
+        port = lost.port
+        lost.close()
+        with petcd.Server(port=port) as restored, restored.client() as other:
+            for key in ("/web/a", "/web/b", *["/x"] * others, "/web/a", *["/x"] * 6):
+                other.put(key, "restored")
+            assert reader.read() == {"/web/a": "restored", "/web/b": "restored"}
+
+
+def test_an_outage_that_begins_before_the_watch_ends_the_wait(monkeypatch) -> None:
+    monkeypatch.setattr(readers, "RETRY_S", 0.0)
+    with petcd.Server() as server, v3_reader(server, ["/web"]) as reader:
+        reader.read()
+        server.kill()
+        reader._calls.timeout_s = 0.01
+        with pytest.raises(Unreachable):  # Now the channel has no connection left.
+            reader.read()
+        ticks = iter([False, True])
+        reader.wait(ticks.__next__)
+        assert list(ticks) == [True] and reader._watcher is None
 
 
 def test_keys_are_read_again_when_their_revision_is_compacted_meanwhile(
@@ -339,8 +363,7 @@ def test_keys_are_read_again_after_an_outage(
 
     monkeypatch.setattr(readers, "RETRY_S", 0.0)
     V2Reader(Gone(), 1.0, ["/web"]).wait(bool)
-    streams = iter([None, "a stream"])
-    monkeypatch.setattr(Watcher, "opened", lambda _: next(streams))
+    monkeypatch.setattr(Watcher, "opened", lambda _: None)
     with v3_reader(petcd_server, ["/web"]) as reader:
         reader.wait(bool)
 
