@@ -225,6 +225,8 @@ class AgentWriter(Writer):
 class _Api:
     """The client API of a model cluster, as both the `Source` and its watch."""
 
+    partial_bytes = 0
+
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._sent = 0

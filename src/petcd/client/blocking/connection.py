@@ -430,6 +430,11 @@ class Stream:
             self.ended()
         return message
 
+    @property
+    def partial_bytes(self) -> int:
+        """How many bytes of the next, incomplete message have arrived."""
+        return 0 if self.call.receiver is None else len(self.call.receiver.buffer)
+
     def take(self) -> bytes | None:
         """Return a message that has already arrived, or None. Does not wait."""
         return self.call.messages.popleft() if self.call.messages else None

@@ -346,12 +346,14 @@ class BackupLoop:
     def _read(self, stream: Stream, recorder: Recorder) -> Iterator[None]:
         assembler = RevisionAssembler(recorder.history.revision)
         check, current_at = UserCheck(self._source, recorder), time.monotonic()
+        partial_bytes = 0
         while not self._stop.is_set() and not self._ended:
             yield
             has_received = self._read_response(stream, assembler, recorder, check)
             check.run_if_due(is_idle=not has_received)
-            if has_received or self._sampler.revision == check.revision:
-                current_at = time.monotonic()
+            is_arriving = stream.partial_bytes != partial_bytes  # A response can have gigabytes.
+            if has_received or is_arriving or self._sampler.revision == check.revision:
+                current_at, partial_bytes = time.monotonic(), stream.partial_bytes
             elif time.monotonic() > current_at + STALLED_S:
                 self._check_stall()
             recorder.segments.finish_if_due()
