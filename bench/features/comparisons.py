@@ -133,6 +133,7 @@ def _writes(lab: Lab, write: Callable[[Member, list[str]], None], size: int, cou
 
     def side(kind: str) -> Side:
         member, batches = lab.member(kind), batched(keys, size, strict=True)
+        lab.warm_up(member)
         member.load((key, json_value(number)) for number, key in enumerate(keys))
 
         def write_all() -> None:

@@ -26,6 +26,9 @@ QUICK_DIVISOR = 50
 PUTS_PER_REVISION = 500
 STORE_KEYS = 100_000
 FIRST_REVISION = 2
+WAL_SEGMENT_BYTES = 64_000_000
+WARM_UP_MIB = 5
+"""A new petcd member preallocates its first full WAL segment once it has logged 4 MiB."""
 COMMIT_S = 3.5
 """petcd commits its database once writes have paused for 3 s."""
 
@@ -134,6 +137,15 @@ class Lab:
     def await_commit(self) -> None:
         """Wait until the members have written their databases, which is part of a write's cost."""
         time.sleep(0 if self.is_quick else COMMIT_S)
+
+    def warm_up(self, member: Member) -> None:
+        """Let `member` preallocate its next WAL segment, which it does once for many writes."""
+        if self.is_quick:
+            return
+        for _ in range(WARM_UP_MIB):
+            member.client.put("/warm-up", bytes(1 << 20))
+        wal = member.server.folder / "data" / "member" / "wal"
+        wait_until(lambda: any(x.stat().st_size >= WAL_SEGMENT_BYTES for x in wal.glob("?.tmp")))
 
     def folder(self) -> Path:
         folder = scratch_folder("features")
