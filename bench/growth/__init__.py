@@ -2,7 +2,6 @@
 
 `matrix` runs every case of `cases` on a small member, and on one member for each of `dimensions`
 in which only that dimension is large. `declared` lists the costs that are allowed to grow.
-`operations` compares four operations with etcd at larger sizes.
 
 The members have no peers, so replication and the routes of the peer port are not measured.
 """

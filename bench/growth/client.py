@@ -34,17 +34,15 @@ def range_op(**fields: Any) -> RequestOp:
     return RequestOp(request_range=RangeRequest(**fields))
 
 
-async def for_each(
-    numbers: Iterable[int], work: Callable[[int], Awaitable[object]], callers: int = CALLERS
-) -> None:
-    """Await `work` for each number, with `callers` calls at a time."""
+async def for_each(numbers: Iterable[int], work: Callable[[int], Awaitable[object]]) -> None:
+    """Await `work` for each number, with `CALLERS` calls at a time."""
     remaining = iter(numbers)
 
     async def caller() -> None:
         for number in remaining:
             await work(number)
 
-    await asyncio.gather(*(caller() for _ in range(callers)))
+    await asyncio.gather(*(caller() for _ in range(CALLERS)))
 
 
 @dataclass

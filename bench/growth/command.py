@@ -12,10 +12,8 @@ from bench.growth.cases import CASES
 from bench.growth.declared import is_declared
 from bench.growth.dimensions import LARGE, SMALL, template_with
 from bench.growth.matrix import GROWTH_MAX, Cell, column, flagged, measure
-from bench.growth.operations import OPERATIONS
 from bench.h2load import LoadFailed
 from testkit.connection import GrpcError
-from testkit.etcd_releases import SERIES
 from testkit.servers import ServerFailed, compiled
 
 Say = Callable[[str], None]
@@ -35,20 +33,15 @@ def options(arguments: list[str]) -> argparse.Namespace:
     add("--dimension", action="append", choices=LARGE, help="grow only this; can be repeated")
     add("--scale", type=int, default=1, metavar="N", help="multiply the large sizes by N")
     add("--all", action="store_true", help="also print the costs that do not grow")
-    add("--operations", action="store_true", help="instead, compare four operations with etcd")
-    add("--no-etcd", action="store_true", help="with --operations, measure only petcd")
     add("--plain", action="store_true", help="benchmark petcd without mypyc compilation")
     chosen = parser.parse_args(arguments)
     if chosen.scale < 1:
         parser.error("--scale must be at least 1")
-    if chosen.operations and chosen.dimension:
-        parser.error("--dimension does not apply to --operations")
-    known = list(OPERATIONS if chosen.operations else CASES)
     texts = [text.lower() for text in chosen.names] or [""]
     for text in texts:
-        if not any(text in name.lower() for name in known):
-            parser.error(f"no case contains {text!r}; the cases are: {'; '.join(known)}")
-    chosen.names = [name for name in known if any(text in name.lower() for text in texts)]
+        if not any(text in name.lower() for name in CASES):
+            parser.error(f"no case contains {text!r}; the cases are: {'; '.join(CASES)}")
+    chosen.names = [name for name in CASES if any(text in name.lower() for text in texts)]
     if chosen.plain:
         os.environ.pop("PETCD_COMPILED", None)
     return chosen
@@ -86,25 +79,13 @@ async def run_matrix(chosen: argparse.Namespace, say: Say) -> int:
     return int(any(counts))
 
 
-async def run_operations(chosen: argparse.Namespace, say: Say) -> int:
-    kinds = ["petcd"] if chosen.no_etcd else ["petcd", f"etcd-{SERIES[-1]}"]
-    runs = [(kind, factor) for kind in kinds for factor in (1, 10 * chosen.scale)]
-    titles = [kind if factor == 1 else f"{kind}, {factor} times the size" for kind, factor in runs]
-    say(f"\n| Operation | Size | {' | '.join(titles)} |\n| --- | --- |{' ---: |' * len(runs)}")
-    for name in chosen.names:
-        operation = OPERATIONS[name]
-        times = [f"{await operation.cpu_s(kind, operation.size * n):.2f} s" for kind, n in runs]
-        say(f"| {name} | {operation.size:,} {operation.unit} | {' | '.join(times)} |")
-    return 0
-
-
 async def run(chosen: argparse.Namespace, say: Say) -> int:
     """Run the benchmark, pass each line of output to `say`, and return the exit code."""
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     say(f"CPU time of one member; petcd is {'compiled' if compiled() else 'plain Python'}")
     try:
-        return await (run_operations if chosen.operations else run_matrix)(chosen, say)
+        return await run_matrix(chosen, say)
     except (LoadFailed, ServerFailed, GrpcError, OSError) as error:
         say(f"failed: {str(error) or type(error).__name__}")
         return 1
