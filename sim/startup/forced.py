@@ -13,6 +13,7 @@ from sim.startup.cluster import COMMIT_S, ELECTION_S, member_of
 from sim.startup.faults import without_join
 from sim.startup.host import Host
 from sim.startup.other_clusters import OtherClusters
+from sim.startup.volume import Volume
 
 
 class ForcedRecoveries(OtherClusters):
@@ -225,11 +226,25 @@ class ForcedRecoveries(OtherClusters):
             is_stopped = cluster.wait(4 * ELECTION_S, lambda: all(h.error for h in lost))
             self._require(is_stopped, "two clusters", lost[0])
             self._power_off()
-            survivor.volume, survivor.error = original, None
+            recovered, survivor.volume, survivor.error = survivor.volume, original, None
             survivor.start()
             cluster.expect("a start", lambda: member_of(survivor))
             self._serve(lost)
             self._require_keys(self._hosts, b"old")
+            self._recovered_copy_appears(survivor, recovered)
+
+    def _recovered_copy_appears(self, survivor: Host, recovered: Volume) -> None:
+        """A recovery whose survivor still runs in the old cluster stops no member."""
+        cluster, (copy, *others) = self._cluster, self._others(survivor)
+        copy.stop()
+        copy.volume, copy.config = recovered, without_join(copy.config)
+        self._serve([copy])
+        for _ in range(2):  # The other members must also outlast the survivor's restart.
+            has_exit = cluster.wait(4 * ELECTION_S, lambda: any(h.error for h in self._hosts))
+            self._require(not has_exit, "a healthy member exits", others[0])
+            survivor.stop()
+        self._serve([survivor])
+        self._put(others[0], b"live")
 
 
 def _leader_id(host: Host) -> int:

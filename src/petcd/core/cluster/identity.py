@@ -14,6 +14,10 @@ outlives the quorum by up to two election timeouts.
 cluster that has a quorum. A member that does not respond counts as lost. If that is wrong, the
 removed members may have later writes, so they keep running while the recovery is provisional. Any
 sign of their quorum holds back the forced member's first write, and a proof makes it give up.
+
+`petcd recover` takes its survivor out of the old cluster, whose other members stop at the new
+cluster's first write. If the survivor still runs in the old cluster, the recovery was made from a
+copy or was undone. The new cluster is then a *rehearsal*, which stops no member.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -75,6 +79,7 @@ class Local(NamedTuple):
         is_serving: A quorum has accepted the member since its start.
         removed_by: On record, the peer URLs of another history that has removed `member_id`.
         replaced_by: On record, the URLs of the cluster that `petcd recover` made from this one.
+        rehearsals: The IDs of the clusters that earlier surveys have shown to be rehearsals.
     """
 
     data: Data
@@ -101,6 +106,7 @@ class Local(NamedTuple):
     process_id: str = ""
     removed_by: tuple[str, ...] = ()
     replaced_by: tuple[str, ...] = ()
+    rehearsals: frozenset[int] = frozenset()
 
     @property
     def is_alone(self) -> bool:
@@ -343,9 +349,27 @@ def _old_quorum_may_run(local: Local, survey: Survey) -> str:
 # -- a stored ID -----------------------------------------------------------------------------------
 
 
+def _recoveries(local: Local, survey: Survey) -> dict[str, Report]:
+    return {url: each for url, each in survey.reports.items() if local.timeline_id in each.replaces}
+
+
+def survivor_urls(local: Local, survey: Survey) -> set[str]:
+    """Return the peer URLs at which a report can show that a recovery is a rehearsal."""
+    ids = {report.survivor_id for report in _recoveries(local, survey).values()} - {local.member_id}
+    return {url for each in local.members if each.id in ids for url in each.peer_urls}
+
+
+def rehearsals(local: Local, survey: Survey) -> frozenset[int]:
+    """Return the IDs of the recovered clusters whose survivor runs, or has run, in this one."""
+    running = {local.member_id, *(report.member_id for report in _ours(local, survey))}
+    reports = _recoveries(local, survey).values()
+    return local.rehearsals | {each.cluster_id for each in reports if each.survivor_id in running}
+
+
 def successors(local: Local, survey: Survey) -> list[str]:
     """Return the URLs of the cluster that `petcd recover` made from this one, once it is in use."""
-    urls = [url for url, report in survey.reports.items() if local.timeline_id in report.replaces]
+    ignored = rehearsals(local, survey)
+    urls = [url for url, r in _recoveries(local, survey).items() if r.cluster_id not in ignored]
     return sorted(urls) or _on_record(local, survey, local.replaced_by)
 
 

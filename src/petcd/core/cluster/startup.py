@@ -18,8 +18,6 @@ from petcd.core.cluster.ids import format_id
 from petcd.core.cluster.join_rules import Applicant, is_joining
 from petcd.core.cluster.membership import MemberInfo, Membership
 
-# The reason for an exit, which reaches `petcd doctor` through the member's peers.
-
 
 class Action(StrEnum):
     """The next step of a starting member."""
@@ -83,6 +81,7 @@ class Report(NamedTuple):
         process_id: Identifies the member's process.
         voters: The IDs of the voters in the member list.
         replaces: The timelines that `petcd recover` has ended, once this cluster has had a write.
+        survivor_id: The member from whose data `petcd recover` made this cluster.
     """
 
     is_empty: bool = False
@@ -104,6 +103,7 @@ class Report(NamedTuple):
     voters: frozenset[int] = frozenset()
     timeline_id: int = 0
     replaces: frozenset[int] = frozenset()
+    survivor_id: int = 0
 
 
 class Silence(NamedTuple):

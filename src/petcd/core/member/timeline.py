@@ -24,7 +24,8 @@ Members exchange a `Lineage`, and reject a peer whose lineage conflicts with the
     `petcdTimelineShared`   the timeline ID while its basis is SHARED, and otherwise any other value
     `petcdTimelinesForced`  the IDs of the timelines that --force-new-cluster has ended
     `petcdRecovered`        the cluster ID that `petcd recover` chose, 1 once that cluster has
-                            served a write, and the IDs of the timelines that the cluster replaces
+                            served a write, the survivor's member ID, and the IDs of the timelines
+                            that the cluster replaces
 """
 
 import hashlib
@@ -157,8 +158,12 @@ class Timeline:
 
     def recover_as(self, cluster_id: int) -> None:
         """Record that `petcd recover` makes the cluster `cluster_id` from this data."""
-        ended = {*self._recovery()[2:], *self._ids(FORCED_KEY), self.id} - {PENDING}
-        self._put_ids(RECOVERED_KEY, [cluster_id, False, *sorted(ended)])
+        ended = {*self._recovery()[3:], *self._ids(FORCED_KEY), self.id} - {PENDING}
+        self._put_ids(RECOVERED_KEY, [cluster_id, False, self._membership.local_id, *sorted(ended)])
+
+    def survivor_id(self) -> int:
+        """Return the ID of the member from whose data `petcd recover` made this cluster, or 0."""
+        return row[2] if (row := self._recovery()) else 0
 
     def awaits_write(self) -> bool:
         """Whether `petcd recover` has made this cluster, which has yet to serve a write."""
@@ -166,13 +171,13 @@ class Timeline:
 
     def note_write(self) -> None:
         """Record the first write of a cluster that `awaits_write`."""
-        cluster_id, _, *ended = self._recovery()
-        self._put_ids(RECOVERED_KEY, [cluster_id, True, *ended])
+        cluster_id, _, *rest = self._recovery()
+        self._put_ids(RECOVERED_KEY, [cluster_id, True, *rest])
 
     def replaced(self, has_unapplied_write: bool = False) -> frozenset[int]:
         """Return the timelines whose members must stop, because their recovery is in use."""
         is_in_use = has_unapplied_write or not self.awaits_write()
-        return frozenset(self._recovery()[2:] if is_in_use else ())
+        return frozenset(self._recovery()[3:] if is_in_use else ())
 
     def _recovery(self) -> list[int]:
         """A cluster that was restored from a snapshot has the row of its source."""

@@ -191,4 +191,5 @@ def _about_requester(member: Member, query: Mapping[str, Sequence[str]]) -> dict
         "voters": [format_id(voter.id) for voter in voters_of(membership.members())],
         "timeline_id": format_id(member.timeline_id),
         "replaces": [format_id(each) for each in sorted(member.applier.timeline.replaced())],
+        "survivor_id": format_id(member.applier.timeline.survivor_id()),
     }

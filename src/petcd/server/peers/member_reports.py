@@ -102,6 +102,7 @@ def _report(body: Any) -> Report:
         voters=frozenset(parse_id(str(each)) for each in body.get("voters", ())),
         timeline_id=parse_id(str(body.get("timeline_id", 0))),
         replaces=frozenset(parse_id(str(each)) for each in body.get("replaces", ())),
+        survivor_id=parse_id(str(body.get("survivor_id", 0))),
     )
 
 

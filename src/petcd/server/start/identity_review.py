@@ -21,7 +21,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from petcd.base.data_faults import Fault
-from petcd.core.cluster.identity import Data, Local, Survey, decide
+from petcd.core.cluster.identity import Data, Local, Survey, decide, rehearsals
 from petcd.core.cluster.ids import format_id
 from petcd.core.cluster.startup import Action, Decision, Report, Standing
 from petcd.core.raft.errors import AcknowledgedEntriesLost
@@ -69,6 +69,7 @@ class IdentityReview:
         self._peers = peers
         self._callers = OldCallers(config.election_timeout_s)
         self._logged_sign = ""
+        self._rehearsals = frozenset[int]()  # They must stay harmless while their survivor is down.
         # The news that peers repeat, with its time. It expires after a request timeout.
         self._rejections: dict[int, tuple[bool | None, float]] = {}  # by peer
         self._other_clusters: dict[str, float] = {}  # by peer URL
@@ -154,7 +155,11 @@ class IdentityReview:
     def _local(self) -> Local:
         data = Data.PROVISIONAL if self._member.fork else Data.RUNNING
         local = from_member(self._config, data, self._member)
-        return local._replace(is_serving=self.is_accepted, process_id=self._state.process_id)
+        return local._replace(
+            is_serving=self.is_accepted,
+            process_id=self._state.process_id,
+            rehearsals=self._rehearsals,
+        )
 
     async def _review(self) -> None:
         config, member = self._config, self._member
@@ -212,6 +217,7 @@ class IdentityReview:
         """Ask only those clusters, because writes continue until the slowest request ends."""
         config, urls = with_join_urls(self._config, ()), set(self._other_clusters)
         found = await survey(config, self._peers, self._local(), urls)
+        self._rehearsals = rehearsals(self._local(), found)
         if (decision := decide(self._local(), found)).action is Action.RETIRE:
             self._carry_out(decision, found)
 

@@ -19,7 +19,15 @@ from urllib.parse import urlencode
 
 from petcd.client.errors import ClientError
 from petcd.core.cluster import format_id
-from petcd.core.cluster.identity import Data, Local, Survey, confirmers, decide, old_readers
+from petcd.core.cluster.identity import (
+    Data,
+    Local,
+    Survey,
+    confirmers,
+    decide,
+    old_readers,
+    survivor_urls,
+)
 from petcd.core.cluster.startup import (
     Action,
     RemoteCluster,
@@ -74,7 +82,10 @@ async def survey(
 
     at_peers = fetch_reports(peers, sorted(urls), timeout_s, _query(local))
     first, second = await asyncio.gather(ask_join_urls(), at_peers)
-    return Survey({**first, **second}, on_record)
+    responses = {**first, **second}
+    if unasked := sorted(survivor_urls(local, Survey(responses)) - responses.keys()):
+        responses |= await fetch_reports(peers, unasked, timeout_s, _query(local))
+    return Survey(responses, on_record)
 
 
 async def confirm(config: ServerConfig, peers: HttpClient, local: Local, found: Survey) -> Survey:

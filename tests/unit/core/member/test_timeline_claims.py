@@ -160,6 +160,6 @@ def test_a_recovery_replaces_its_ancestors_from_its_first_write_on():
     timeline.start(99, CURRENT)
     timeline.recover_as(7)
     timeline.note_write()
-    assert timeline.replaced() == {first, timeline.id}
+    assert timeline.replaced() == {first, timeline.id} and timeline.survivor_id() == 3
     timeline.recover_as(8)  # as in a cluster that was restored from a recovered cluster's snapshot
-    assert not timeline.awaits_write() and not timeline.replaced()
+    assert not (timeline.awaits_write() or timeline.replaced() or timeline.survivor_id())

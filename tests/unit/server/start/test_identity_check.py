@@ -125,7 +125,7 @@ def test_etcd_3_4_confirms_nothing_because_its_member_list_is_always_local(outco
 
 
 def test_a_replaced_member_stays_down_until_the_recovery_is_undone(outcome, peers, data_dir):
-    peers.reports[url(2)] = report(cluster_id=8, replaces={LINEAGE.timeline})
+    peers.reports[url(2)] = report(cluster_id=8, replaces={LINEAGE.timeline}, survivor_id=2)
     for _ in range(2):
         with pytest.raises(DataUnusable, match="`petcd recover` has replaced"):
             outcome()

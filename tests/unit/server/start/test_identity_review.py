@@ -364,6 +364,30 @@ async def test_a_member_stops_once_the_recovery_of_its_own_cluster_is_in_use(
     assert read_record(data_dir).replaced_by == (url(3),) * stops
 
 
+@pytest.mark.parametrize(
+    ("survivor_id", "at_its_url", "stops"),
+    [
+        (1, None, False),
+        (2, report(2), False),
+        (2, None, True),
+        (2, report(0), True),  # The process is checking its identity.
+        (2, report(2, Standing.OTHER_HISTORY), True),
+        (3, report(2), True),
+    ],
+)
+@in_virtual_time
+async def test_a_recovery_stops_no_cluster_in_which_its_survivor_runs(
+    peers, data_dir, survivor_id, at_its_url, stops
+):
+    running = Running(directory=data_dir)
+    recovered = report(9, cluster_id=8, replaces={LINEAGE.timeline}, survivor_id=survivor_id)
+    peers.reports = {url(9): recovered} | ({url(2): at_its_url} if at_its_url else {})
+    running.review.met_other_cluster(url(9))
+    assert await running.endings(0.1) == [DataUnusable] * stops
+    peers.reports = {url(9): recovered}  # The survivor restarts.
+    assert await running.endings(3) == [DataUnusable] * stops
+
+
 @pytest.mark.parametrize("replaces", [(), (OTHER.timeline,)])
 @in_virtual_time
 async def test_a_recovered_member_that_is_in_use_does_not_yield_to_its_old_cluster(peers, replaces):
