@@ -16,10 +16,7 @@ from typing import Any
 
 from petcd.core.cluster import cluster_id, format_id, member_id
 from petcd.core.raft.types import Entry, Message, MessageType
-from petcd.server.peers.rafthttp.remote_requests import (
-    ClusterMembers,
-    get_cluster_from_remote_peers,
-)
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers, parse_members
 from petcd.server.peers.rafthttp.stream_kind import APPEND, MESSAGE, StreamKind
 from petcd.server.peers.rafthttp.streams import MessageWriter
 from petcd.transport.http1.client import HttpClient, Response
@@ -237,9 +234,9 @@ def message_kinds(cluster: MixedCluster, peer: int, raw: bytes) -> set[int]:
 
 def test_members_and_versions_are_fetched_from_etcd(tmp_path: Path) -> None:
     async def scenario(cluster: MixedCluster) -> None:
-        urls = ["http://127.0.0.1:1", cluster.servers[0].peer_url]
-        found = await get_cluster_from_remote_peers(cluster.client, urls)
-        assert found.cluster_id == cluster.cluster_id
+        url = cluster.servers[0].peer_url
+        found = parse_members(await cluster.client.fetch(url, "GET", "/members", timeout_s=10))
+        assert found is not None and found.cluster_id == cluster.cluster_id
         assert {m.id for m in found.members} == set(cluster.ids.values())
         versions = await ClusterMembers(cluster.client, found.cluster_id).versions(found.members)
         one = versions[cluster.ids["one"]]

@@ -14,7 +14,6 @@ TOLERATED = {
     "client/aio/recipes/writer.py:Writer._write_with_retries",
     "client/blocking/recipes/writer.py:Writer._write_with_retries",
     "core/cluster/startup.py:decide_bootstrap",
-    "core/cluster/startup.py:decide_identity",
     "core/mvcc/range.py:_Reader.steps",
     "core/mvcc/txn_plan.py:Planner.check",
     "server/start/repair_donors.py:find_donors",

@@ -501,6 +501,7 @@ def test_a_frozen_member_is_not_assumed_lost(scheme, monkeypatch):
         ("7", "9", 0, "JOINING"),  # The survivor lists the ID that the member had before.
         ("7", "9", 50, "UNKNOWN"),
         ("8", "2", 0, "UNKNOWN"),
+        ("7", "0", 0, "UNKNOWN"),
         ("7", "2", None, "UNKNOWN"),
     ],
 )
@@ -510,7 +511,8 @@ def test_a_member_without_a_member_list_must_report_its_log(
     client = Peers(monkeypatch)
     monkeypatch.setattr(peers, "_accepts", AsyncMock(return_value=True))
     client.serve_members(2, [])
-    state = {"cluster_id": cluster_id, "member_id": member_id}
+    state = {"state": "waiting", "empty": False, "raft_running": member_id != "0"}
+    state |= {"cluster_id": cluster_id, "member_id": member_id}
     client.serve(f"{url(2)}/petcd/state", json.dumps(state).encode())
     position = None if index is None else PositionReport(term=index and 2, index=index)
     client.serve(url(2) + REPORT_PATH, MemberReport(position=position).encode())

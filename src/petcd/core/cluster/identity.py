@@ -49,7 +49,7 @@ class Data(Flag):
     """The state of a member's own data."""
 
     NONE = auto()  # no data and no ID
-    NEW = auto()  # no data, and an ID from --initial-cluster
+    NEW = auto()  # no data, and an ID from --initial-cluster, or from the peers that it names
     RESTORED = auto()  # as `snapshot restore` wrote it; its IDs may be those of a running cluster
     FLAGGED = auto()  # data, and --force-new-cluster
     FLAGGED_AGAIN = auto()  # The previous start had the flag too, so the flag may be forgotten.
@@ -163,6 +163,11 @@ class Survey(NamedTuple):
     def reports(self) -> dict[str, Report]:
         """The responses that are reports."""
         return {url: each for url, each in self.responses.items() if isinstance(each, Report)}
+
+    @property
+    def problems(self) -> list[str]:
+        """Each URL that gave no report or list, with the reason."""
+        return sorted(f"{u}: {r.why}" for u, r in self.responses.items() if isinstance(r, Silence))
 
 
 # -- which reports count ---------------------------------------------------------------------------

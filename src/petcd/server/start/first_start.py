@@ -15,16 +15,13 @@ As in etcd, hostnames in peer URLs are resolved before the URLs are compared.
 from collections.abc import Sequence
 
 from petcd.core.cluster import format_id
+from petcd.core.cluster.identity import Data
 from petcd.core.cluster.startup import RemoteCluster
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.password_sources import reject_placeholder
 from petcd.server.config.settings import ServerConfig
 from petcd.server.observability.log import LogLines
-from petcd.server.peers.rafthttp.remote_requests import (
-    ClusterMembers,
-    ClusterUnknown,
-    get_cluster_from_remote_peers,
-)
+from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.start.host_lookup import are_same_urls, look_up_urls
 from petcd.server.start.identity import IdentityCheck
 from petcd.server.start.initial_cluster import (
@@ -33,13 +30,18 @@ from petcd.server.start.initial_cluster import (
     identity_of,
     initial_members,
 )
+from petcd.server.start.local import from_flags
 from petcd.server.start.opening import FirstStart
 from petcd.server.start.required_auth import check_bootstrap
-from petcd.server.start.versions import (
-    check_versions,
-)
+from petcd.server.start.survey import survey
+from petcd.server.start.versions import check_versions
 from petcd.transport.name_lookups import NameLookups
 from petcd.wire.internal import Metadata
+
+_NO_LIST = (  # etcd's text
+    "cannot fetch cluster info from peer urls: "
+    "could not retrieve cluster information from the given URLs"
+)
 
 
 async def first_start(config: ServerConfig, check: IdentityCheck) -> FirstStart:
@@ -81,11 +83,11 @@ async def _check_advertised(config: ServerConfig, local: Sequence[str], log: Log
 
 async def _start_as_added_member(config: ServerConfig, check: IdentityCheck) -> FirstStart:
     cluster = initial_members(config)
-    urls = sorted(url for name, of in cluster.items() if name != config.name for url in of)
-    try:
-        existing = await get_cluster_from_remote_peers(check.peers, urls)
-    except ClusterUnknown as error:
-        raise ConfigError(f"cannot fetch cluster info from peer urls: {error}") from None
+    urls = [url for name, of in cluster.items() if name != config.name for url in of]
+    found = await survey(config, check.peers, from_flags(config, Data.NEW), urls)
+    if not found.lists:
+        raise ConfigError("; ".join([_NO_LIST, *found.problems]))
+    (existing,) = found.lists.values()
     ids = await match_members(cluster, existing, NameLookups(), check.log)
     local_id = ids[config.name]
     identity = Metadata(NodeID=local_id, ClusterID=existing.cluster_id)

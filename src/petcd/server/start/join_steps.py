@@ -41,19 +41,18 @@ from petcd.client.failures import Failure, failure_in
 from petcd.client.tls import TlsError
 from petcd.core.cluster import MemberInfo, format_id
 from petcd.core.cluster.join_rules import RETIRED, Applicant, is_meant_to_vote
+from petcd.core.cluster.quorum_check import voters_of
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.password_sources import read_password_file
 from petcd.server.config.settings import JoinConfig, ServerConfig
 from petcd.server.observability.log import LogLines
-from petcd.server.peers.links import LINKS_PATH
-from petcd.server.peers.rafthttp.errors import PeerError
+from petcd.server.peers.member_reports import REPORT_S, RETRY_S
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.process.certificates import grpc_tls
 from petcd.server.start.opening import FirstStart
 from petcd.server.start.record import JoinRecord
 from petcd.server.start.versions import check_versions
 from petcd.transport.http1.client import HttpClient
-from petcd.transport.http1.response import ExchangeFailed
 from petcd.wire.cluster import (
     Member,
     MemberAddResponse,
@@ -66,9 +65,6 @@ from petcd.wire.codec import DecodeError, Message
 from petcd.wire.internal import Metadata
 from petcd.wire.join_request import JoinRequest
 
-RETRY_S = 0.25
-# How often an unchanged reason for waiting is logged again.
-REPORT_S = 5.0
 # The time limit for listing the members, in addition to one election timeout. The limit is short,
 # because a --join URL may belong to a process that accepts connections but does not serve yet.
 LIST_TIMEOUT_S = 1.0
@@ -407,17 +403,10 @@ class JoinLink:
         self._checked_cluster_id = cluster_id
 
     async def has_reconciler(self, cluster_id: int, members: Sequence[MemberInfo]) -> bool:
-        """Whether a voter among `members` serves `LINKS_PATH`, and none lacks that route."""
-        peers, timeout_s = ClusterMembers(self._peers, cluster_id), self._list_timeout_s
-        statuses: set[int] = set()
-
-        async def probe(url: str) -> None:
-            with suppress(ExchangeFailed, OSError, PeerError):
-                response = await peers.fetch(url, LINKS_PATH, method="POST", timeout_s=timeout_s)
-                statuses.add(response.status)
-
-        await asyncio.gather(*(probe(u) for m in members if not m.is_learner for u in m.peer_urls))
-        return 200 in statuses and 404 not in statuses
+        """Whether a voter among `members` reports a petcd version, and none responds as etcd."""
+        peers = ClusterMembers(self._peers, cluster_id)
+        found = await peers.versions(voters_of(members), self._list_timeout_s)
+        return {bool(each.petcd) for each in found.values() if each is not None} == {True}
 
     async def close(self) -> None:
         """Close the connections to the --join URLs."""

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from petcd.base.data_faults import Fault
 from petcd.core.cluster import MemberInfo
+from petcd.core.cluster.identity import Survey
 from petcd.server.peers.rafthttp.remote_requests import (
     MEMBERS_TIMEOUT_S,
     ClusterMembers,
@@ -51,7 +52,8 @@ async def find_donors(cluster: ClusterMembers, urls: Iterable[str], own_id: int)
 
     Raises RepairFailed if no member responds, or if the hashes differ and none has a majority.
     """
-    peers, problems = await _responding(cluster, urls, own_id)
+    listed = await all_lists(cluster, urls, own_id, (), MEMBERS_TIMEOUT_S)
+    peers = _responding(listed, own_id)
     # A peer that does not list this member sends no database. After --force-new-cluster, that peer
     # is also a majority of its own voters, and would hide the donors.
     peers = [peer for peer in peers if peer.lists_caller] or peers
@@ -59,7 +61,7 @@ async def find_donors(cluster: ClusterMembers, urls: Iterable[str], own_id: int)
     newest = {member_id: each for member_id, each in found.items() if each is not None}
     peers = [peer for peer in peers if peer.info.id in newest]
     if not peers:
-        raise NoDonor("; ".join(["no other member of this cluster responds", *problems]))
+        raise NoDonor("; ".join(["no other member of this cluster responds", *listed.problems]))
     peers.sort(key=lambda peer: -newest[peer.info.id].revision)
     members, do_differ = [peer.info for peer in peers], False
     for peer in peers:
@@ -83,16 +85,12 @@ def _covers(one: PeerHash, other: PeerHash) -> bool:
     return one.compact_revision == other.compact_revision
 
 
-async def _responding(
-    cluster: ClusterMembers, urls: Iterable[str], own_id: int
-) -> tuple[list[_Peer], list[str]]:
-    """Return the responding members, and what went wrong at the other URLs."""
-    lists, problems = await all_lists(cluster, urls, own_id, (), MEMBERS_TIMEOUT_S)
+def _responding(listed: Survey, own_id: int) -> list[_Peer]:
     peers: dict[int, _Peer] = {}
-    for url, (_, members) in lists.items():
+    for url, (_, members) in listed.lists.items():
         voter_ids = frozenset(member.id for member in members if not member.is_learner)
         lists_caller = any(member.id == own_id for member in members)
         for member in members:
             if member.id != own_id and url in member.peer_urls:
                 peers[member.id] = _Peer(MemberInfo(member.id, (url,)), voter_ids, lists_caller)
-    return list(peers.values()), [f"{url}: {problems[url]}" for url in sorted(problems)]
+    return list(peers.values())

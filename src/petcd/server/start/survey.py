@@ -12,7 +12,7 @@ they begin after the question has arisen.
 """
 
 import asyncio
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Awaitable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from urllib.parse import urlencode
@@ -32,6 +32,7 @@ from petcd.core.cluster.startup import (
     Action,
     RemoteCluster,
     Responses,
+    Silence,
     Standing,
     shares_url,
     standing_as,
@@ -40,13 +41,12 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.peers.member_reports import fetch_reports, join_client
 from petcd.server.peers.rafthttp.remote_requests import (
+    MEMBERS_TIMEOUT_S,
     ClusterMembers,
-    ClusterUnknown,
-    get_cluster_from_remote_peers,
     parse_members,
 )
 from petcd.server.start.join_steps import explain, join_link, list_members
-from petcd.transport.http1.client import HttpClient
+from petcd.transport.http1.client import HttpClient, Response
 from petcd.transport.http1.response import ExchangeFailed
 
 # Per-peer timeout for checking whether an initial member has run before. etcd's value.
@@ -65,9 +65,10 @@ async def survey(
     """
     if local.data in Data.FLAGGED | Data.FLAGGED_AGAIN:
         return await _look_for_quorum(config, peers, local, urls)
-    on_record = await _first_lists(peers, local, (*local.removed_by, *local.replaced_by))
+    on_record = (await _first_lists(peers, local, (*local.removed_by, *local.replaced_by))).lists
     if local.data in Data.NEW | Data.RESTORED:
-        return Survey(lists=on_record | await _first_lists(peers, local, urls))
+        found = await _first_lists(peers, local, urls)
+        return found._replace(lists={**on_record, **found.lists})
     is_loaded = local.data in Data.INTACT | Data.PROVISIONAL
     timeout_s = config.peer_dial_timeout_s if is_loaded else config.request_timeout_s
 
@@ -124,17 +125,30 @@ def _query(local: Local) -> str:
     return urlencode(fields, doseq=True, errors="replace")
 
 
-async def _first_lists(
-    peers: HttpClient, local: Local, urls: Iterable[str]
-) -> dict[str, RemoteCluster]:
-    """Ask one URL after the other until the member's own cluster responds, as etcd does."""
-    lists = {}
+async def _fetch_list(fetching: Awaitable[Response]) -> RemoteCluster | Silence:
+    try:
+        response = await fetching
+    except (ExchangeFailed, OSError) as error:
+        return Silence(str(error))
+    return parse_members(response) or Silence(response.body[:200].decode("latin-1").strip())
+
+
+async def _first_lists(peers: HttpClient, local: Local, urls: Iterable[str]) -> Survey:
+    """Ask one URL after the other until the member's own cluster responds, as etcd does.
+
+    A member that has yet to learn its IDs needs a list, so it waits longer, and takes the first.
+    """
+    timeout_s = BOOTSTRAP_TIMEOUT_S if local.cluster_id else MEMBERS_TIMEOUT_S
+    lists, silences = {}, {}
     for url in sorted(urls):
-        with suppress(ClusterUnknown):
-            lists[url] = await get_cluster_from_remote_peers(peers, [url], BOOTSTRAP_TIMEOUT_S)
-            if lists[url].cluster_id == local.cluster_id:
-                break
-    return lists
+        found = await _fetch_list(peers.fetch(url, "GET", "/members", timeout_s=timeout_s))
+        if isinstance(found, Silence):
+            silences[url] = found
+            continue
+        lists[url] = found
+        if local.cluster_id in (0, found.cluster_id):
+            break
+    return Survey(silences, lists)
 
 
 async def all_lists(
@@ -143,28 +157,24 @@ async def all_lists(
     own_id: int,
     own_urls: Iterable[str],
     wait_s: float,
-) -> tuple[dict[str, RemoteCluster], dict[str, str]]:
-    """Ask `urls`, and every other member that their lists name. Also return each URL's problem."""
+) -> Survey:
+    """Ask `urls` for their member lists, and every other member that those lists name."""
     lists: dict[str, RemoteCluster] = {}
-    problems: dict[str, str] = {}
+    silences: dict[str, Silence] = {}
     listed, asked = set(urls), set(own_urls)
 
     async def ask(url: str) -> None:
-        try:
-            response = await cluster.fetch(url, "/members", timeout_s=wait_s)
-        except (ExchangeFailed, OSError) as error:
-            problems[url] = str(error)
-            return
-        if response.status == 200 and (found := parse_members(response)):
+        found = await _fetch_list(cluster.fetch(url, "/members", timeout_s=wait_s))
+        if isinstance(found, Silence):
+            silences[url] = found
+        else:
             lists[url] = found
             listed.update(u for each in found.members if each.id != own_id for u in each.peer_urls)
-        else:
-            problems[url] = response.body[:200].decode("latin-1").strip()
 
     while pending := listed - asked:
         asked |= pending
         await asyncio.gather(*map(ask, sorted(pending)))
-    return lists, problems
+    return Survey(silences, lists)
 
 
 async def _look_for_quorum(
@@ -172,11 +182,12 @@ async def _look_for_quorum(
 ) -> Survey:
     cluster, timeout_s = ClusterMembers(peers, local.cluster_id), config.request_timeout_s
     own_urls = {*config.initial_advertise_peer_urls, *config.listen_peer_urls}
-    (lists, _), reads = await asyncio.gather(
+    found, reads = await asyncio.gather(
         all_lists(cluster, urls, local.member_id, own_urls, timeout_s),
         _reads(config, peers, config.join.urls, timeout_s),
     )
-    return Survey(await fetch_reports(peers, sorted(lists), timeout_s, _query(local)), lists, reads)
+    responses = await fetch_reports(peers, sorted(found.lists), timeout_s, _query(local))
+    return Survey(responses, found.lists, reads)
 
 
 async def _reads(

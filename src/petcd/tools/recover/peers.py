@@ -6,17 +6,16 @@ member of another timeline rejects the query, and so never counts as a survivor.
 """
 
 import asyncio
-import json
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Any
 
-from petcd.api.http import STATE_PATH
 from petcd.base.terminal_text import escaped
 from petcd.core.cluster import MemberInfo, format_id
+from petcd.core.cluster.startup import Report
 from petcd.core.member.timeline import Timeline
+from petcd.server.peers.member_reports import fetch_reports
 from petcd.server.peers.peer_table import report_in
 from petcd.server.peers.rafthttp.identity import timeline_headers
 from petcd.server.peers.rafthttp.remote_requests import parse_members
@@ -109,7 +108,7 @@ async def _query(
         except (ExchangeFailed, OSError) as error:
             problem = f"{url} accepts connections, but the request failed ({error})"
             continue
-        cluster = parse_members(response) if response.status == 200 else None
+        cluster = parse_members(response)
         report = await _position(client, url)
         position = None if report is None else LogPosition(report.term, report.index)
         if report is not None and report.is_repairing:
@@ -136,10 +135,10 @@ async def _joining(
     client: HttpClient, url: str, member: MemberInfo, cluster_id: int, position: LogPosition
 ) -> Peer | None:
     """Describe a process that has applied no member list yet. Return None if it cannot tell."""
-    state = await _fields(client, url, STATE_PATH)
-    if state.get("cluster_id") != format_id(cluster_id):
+    state = (await fetch_reports(client, [url], TIMEOUT_S))[url]
+    if not (isinstance(state, Report) and state.cluster_id == cluster_id and state.member_id):
         return None
-    if state.get("member_id") == format_id(member.id):
+    if state.member_id == member.id:
         return Peer(member, State.RUNNING, position)  # A new voter can vote without a log.
     return Peer(member, State.JOINING) if position == (0, 0) else None
 
@@ -155,14 +154,6 @@ async def _accepts(client: HttpClient, url: str) -> bool:
     except ExchangeFailed, OSError:
         return False
     return True
-
-
-async def _fields(client: HttpClient, url: str, path: str) -> dict[str, Any]:
-    with suppress(ExchangeFailed, OSError, ValueError, TypeError):
-        response = await client.fetch(url, "GET", path, timeout_s=TIMEOUT_S)
-        if response.status == 200:
-            return dict(json.loads(response.body))
-    return {}
 
 
 async def _position(client: HttpClient, url: str) -> PositionReport | None:

@@ -1,6 +1,7 @@
 """Who a member is when it starts for the first time, and what is refused."""
 
 import asyncio
+import json
 import re
 
 import pytest
@@ -23,8 +24,11 @@ from petcd.server.start.initial_cluster import (
     identity_of,
     parse_initial_cluster,
 )
+from petcd.server.start.join_steps import join_link
 from petcd.server.start.versions import check_versions
+from petcd.transport.http1.connection import TlsFailed
 from petcd.transport.name_lookups import NameLookups
+from tests.support.members.startup_fakes import config_of
 from tests.support.raft.peer_endpoints import Lines
 from tests.support.raft.peer_fakes import FakeClient, response
 
@@ -96,6 +100,46 @@ def test_a_founder_asks_on_when_another_cluster_answers_first(data_dir, tmp_path
     check = IdentityCheck(config, data_dir, client, Logger(level="fatal", style="json", outputs=()))
     with pytest.raises(ConfigError, match="has already been bootstrapped"):
         run(first_start(config, check))
+
+
+def test_an_added_member_takes_the_first_list_or_says_why_there_is_none(data_dir, tmp_path):
+    named = "default=http://localhost:2380,b=http://h:1,c=http://h:2,d=http://h:3"
+    config = default_config(str(tmp_path), initial_cluster=named, initial_cluster_state="existing")
+    members = [
+        MemberInfo(n, urls) for n, urls in enumerate(parse_initial_cluster(named).values(), 1)
+    ]
+    client, pages = FakeClient(), {}
+    client.answer = lambda url, target, body: pages.get(url + target, TlsFailed("no certificate"))
+    check = IdentityCheck(config, data_dir, client, Lines())
+    with pytest.raises(ConfigError, match="from the given URLs; http://h:1: no certificate"):
+        run(first_start(config, check))
+    listed = b"[%s]" % b",".join(member.to_json() for member in members)
+    for url, cluster_id in (("http://h:2", b"9"), ("http://h:3", b"8")):
+        pages[f"{url}/members"] = response(200, listed, (b"x-etcd-cluster-id", cluster_id))
+    pages["http://h:2/version"] = response(200, b'{"etcdserver":"3.5.1","etcdcluster":"3.5.0"}')
+    identity = run(first_start(config, check)).identity
+    assert (identity.NodeID, identity.ClusterID) == (1, 9)
+
+
+@pytest.mark.parametrize(
+    ("kinds", "expected"),
+    [(("0.7.0", None), True), (("0.8.0", ""), False), ((None, None), False)],
+)
+def test_a_cluster_has_a_reconciler_if_only_petcd_voters_respond(kinds, expected):
+    members = [MemberInfo(n, (f"http://h:{n}",), is_learner=n == 2) for n in range(3)]
+    client, config = FakeClient(), config_of()
+
+    def answer(url, target, body):
+        kind = (*kinds, "")[int(url[-1])]
+        versions = {"etcdserver": "3.5.1", "etcdcluster": "3.5.0", "petcd": kind}
+        return response(503 if kind is None else 200, json.dumps(versions).encode())
+
+    async def ask():
+        async with join_link(config, client) as link:
+            return await link.has_reconciler(9, members)
+
+    client.answer = answer
+    assert run(ask()) == expected
 
 
 def test_only_a_founder_founds_again_what_it_began(tmp_path):

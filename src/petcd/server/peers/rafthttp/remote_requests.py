@@ -26,7 +26,7 @@ from petcd.core.cluster import format_id
 from petcd.core.cluster.membership import MemberInfo
 from petcd.core.cluster.startup import RemoteCluster
 from petcd.core.member.timeline import Timeline
-from petcd.server.peers.rafthttp.errors import ClusterIdMismatch, PeerError
+from petcd.server.peers.rafthttp.errors import ClusterIdMismatch
 from petcd.server.peers.rafthttp.identity import (
     CLUSTER_ID,
     names_other_cluster,
@@ -35,7 +35,6 @@ from petcd.server.peers.rafthttp.identity import (
 )
 from petcd.transport.http import Header
 from petcd.transport.http1.client import HttpClient, Response
-from petcd.transport.http1.connection import TlsFailed
 from petcd.transport.http1.response import ExchangeFailed
 
 MEMBERS_TIMEOUT_S = 10.0
@@ -43,14 +42,6 @@ MEMBERS_TIMEOUT_S = 10.0
 VERSION_TIMEOUT_S = 5.0
 """The timeout for fetching a member's version from one URL. etcd has no separate timeout for this
 request."""
-
-
-class ClusterUnknown(PeerError):
-    """None of the URLs returned a member list."""
-
-    def __init__(self, tls_error: TlsFailed | None = None) -> None:
-        text = "could not retrieve cluster information from the given URLs"
-        super().__init__(text if tls_error is None else f"{text}: {tls_error}")
 
 
 class Versions(Frozen):
@@ -72,28 +63,6 @@ class PeerHash(Frozen):
     revision: int
     hash: int
     compact_revision: int
-
-
-async def get_cluster_from_remote_peers(
-    client: HttpClient, urls: Iterable[str], timeout_s: float = MEMBERS_TIMEOUT_S
-) -> RemoteCluster:
-    """Request the member list from each URL in turn, and return the first valid result.
-
-    Raises `ClusterUnknown` if no URL returns a member list.
-    """
-    tls_error: TlsFailed | None = None
-    for url in urls:
-        try:
-            response = await client.fetch(url, "GET", "/members", timeout_s=timeout_s)
-        except TlsFailed as error:
-            tls_error = error
-        except ExchangeFailed, OSError:
-            pass
-        else:
-            found = parse_members(response) if response.status == 200 else None
-            if found is not None:
-                return found
-    raise ClusterUnknown(tls_error)
 
 
 class ClusterMembers:
@@ -194,7 +163,7 @@ class ClusterMembers:
 
 
 def parse_members(response: Response) -> RemoteCluster | None:
-    """Parse a `/members` response. Return None if it is malformed or lists no members."""
+    """Parse a `/members` response. Return None for an error, or a malformed or empty list."""
     text = (response.header(b"x-etcd-cluster-id") or b"").decode("latin-1")
     cluster_id = parse_member_id(text)
     try:
@@ -202,7 +171,7 @@ def parse_members(response: Response) -> RemoteCluster | None:
         members = tuple(MemberInfo.from_json(json.dumps(fields).encode()) for fields in listed)
     except ValueError, TypeError, RecursionError:
         return None
-    if cluster_id is None or not members:
+    if response.status != 200 or cluster_id is None or not members:
         return None
     return RemoteCluster(cluster_id, members)
 

@@ -9,13 +9,11 @@ import pytest
 from petcd.core.cluster.membership import MemberInfo
 from petcd.server.peers.rafthttp.remote_requests import (
     ClusterMembers,
-    ClusterUnknown,
     PeerHash,
     Versions,
-    get_cluster_from_remote_peers,
+    parse_members,
 )
 from petcd.transport.http1.client import Response, Unreachable
-from petcd.transport.http1.connection import TlsFailed
 from tests.support.raft.peer_fakes import FakeClient, response
 
 ID = (b"x-etcd-cluster-id", b"cdf8")
@@ -28,15 +26,9 @@ def client(answers: dict[str, Response]) -> Any:
     return cast(Any, fake)
 
 
-def test_the_first_url_that_responds_describes_the_cluster() -> None:
-    peers = client({"http://b/members": response(200, MEMBERS, ID)})
-    found = asyncio.run(get_cluster_from_remote_peers(peers, ["http://a", "http://b", "http://c"]))
-    assert found.cluster_id == 0xCDF8
-    assert found.members == (
-        MemberInfo(7, ("http://a:1",), "a"),
-        MemberInfo(8, ("http://b:2",)),
-    )
-    assert [url for url, _, _ in peers.posts] == ["http://a", "http://b"]
+def test_a_member_list_describes_the_cluster() -> None:
+    members = MemberInfo(7, ("http://a:1",), "a"), MemberInfo(8, ("http://b:2",))
+    assert parse_members(response(200, MEMBERS, ID)) == (0xCDF8, members)
 
 
 @pytest.mark.parametrize(
@@ -54,16 +46,7 @@ def test_the_first_url_that_responds_describes_the_cluster() -> None:
     ],
 )
 def test_an_invalid_cluster_description_is_skipped(answer: Response) -> None:
-    peers = client({"http://a/members": answer})
-    with pytest.raises(ClusterUnknown):
-        asyncio.run(get_cluster_from_remote_peers(peers, ["http://a"]))
-
-
-def test_a_joining_member_reports_a_tls_rejection() -> None:
-    reason = TlsFailed("the server ended the handshake: certificate required")
-    peers = client({"https://a/members": cast(Any, reason)})
-    with pytest.raises(ClusterUnknown, match="from the given URLs: the server ended the handshake"):
-        asyncio.run(get_cluster_from_remote_peers(peers, ["https://a", "https://b"]))
+    assert parse_members(answer) is None
 
 
 def test_versions_are_asked_of_every_member() -> None:
