@@ -3,7 +3,8 @@
 A NOSPACE alarm stops the whole cluster, whereas a full disk stops only its own member. Only the
 leader knows which members form its quorum, so only the leader decides (`peers.disk_reports`). A
 voter that does not respond has no room: a member with a full disk that replaced it would use up its
-reserve and exit, which would also stop the reads and the deletes that free space.
+reserve and exit, which would also stop the reads and the deletes that free space. If the only two
+members with room cannot reach each other, every write needs the full disk, and the alarm is right.
 
 The quota is no disk state. As in etcd, the member that rejects a write for its quota proposes the
 alarm. etcd then keeps the alarm until an operator disarms it, so that no member exceeds its quota.
@@ -12,7 +13,7 @@ member. If that member does not respond, it gets no more data than if it had sto
 alarm, which etcd permits too.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
@@ -21,10 +22,12 @@ from petcd.core.member.apply import ALARM
 from petcd.core.member.quota import CLEAR_SHARE
 from petcd.server.cycle.proposals import Proposals
 from petcd.server.observability.log import LogLines
+from petcd.server.peers.peer_table import PeerTable
 from petcd.server.runtime import Runtime
 from petcd.storage.disk_space import NO_LIMIT, DiskState
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
+from petcd.wire.member_report import Section
 
 # How long an alarm must be without a cause before it is cleared. The delay lets an operator who
 # follows etcd's procedure (compact, defragment, disarm) still find an alarm to disarm.
@@ -38,12 +41,15 @@ class Facts(NamedTuple):
     Attributes:
         voters: The disk state of each voter, or None if the voter does not respond.
         is_new_leader: Whether a missing response may only be late.
+        has_successor: Whether the leader has just become full, and the voter that is about to
+            replace it may reach a voter that does not respond.
         quota_bytes: The smaller quota of the leader and of an active alarm's member. None if that
             member does not report its quota.
     """
 
     voters: Sequence[DiskState | None]
     is_new_leader: bool
+    has_successor: bool
     used_bytes: int
     quota_bytes: int | None
 
@@ -53,6 +59,7 @@ class Case(Enum):
 
     NO_QUORUM = auto()
     AWAITING_VOTERS = auto()
+    AWAITING_SUCCESSOR = auto()
     DISKS_FULL = auto()
     FOREIGN_ALARM = auto()
     QUOTA_FULL = auto()
@@ -69,6 +76,9 @@ def decide(facts: Facts) -> Case:
         # Right after an election, a voter with room may not have responded yet.
         if silent and facts.is_new_leader:
             return Case.AWAITING_VOTERS
+        # Only this leader's link to a voter with room may be broken.
+        if facts.has_successor and facts.voters.count(DiskState.OK) + silent >= quorum:
+            return Case.AWAITING_SUCCESSOR
         # Each write needs a member that has no room for it.
         return Case.DISKS_FULL
     # An operator clears the alarm of an etcd member, and a petcd 0.7.0 member clears its own.
@@ -81,21 +91,38 @@ def decide(facts: Facts) -> Case:
 
 
 class SpaceAlarm:
-    """Acts on `decide`. Call `check` after each Raft cycle, and at least twice per second."""
+    """Acts on `decide`. Call `check` after each Raft cycle, and at least twice per second.
 
-    def __init__(self, runtime: Runtime, proposals: Proposals, log: LogLines) -> None:
+    A leader whose disk has become full waits for its successor for at most `transfer_s`.
+    """
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        proposals: Proposals,
+        peers: PeerTable,
+        transfer_s: float,
+        log: LogLines,
+    ) -> None:
         self._runtime = runtime
         self._member = runtime.member
         self._disks = runtime.disks
         self._proposals = proposals
+        self._peers = peers
+        self._transfer_s = transfer_s
         self._log = log
         self._is_raising = False
+        self._full_since_s: float | None = None  # while this member leads without room
         self._room_since_s: dict[int, float] = {}  # by the member ID of the alarm
 
     def check(self) -> None:
         """Raise or clear alarms, if this member is the leader."""
         member, disks = self._member, self._disks
         since_s, self._room_since_s = self._room_since_s, {}
+        if disks.has_room or not member.is_leader:
+            self._full_since_s = None
+        elif self._full_since_s is None:
+            self._full_since_s = self._runtime.tasks.now_s()
         if not member.is_leader:
             return
         if not (member.alarms.nospace or disks.has_full_disk):
@@ -104,7 +131,9 @@ class SpaceAlarm:
         reports = {**disks.responding, member.id: disks.own}
         voters = [each.id for each in member.membership.members() if not each.is_learner]
         states = [reports[each].state if each in reports else None for each in voters]
-        facts = Facts(states, disks.is_new_leader, self._runtime.in_use_bytes, NO_LIMIT)
+        has_successor = self._has_successor(dict(zip(voters, states, strict=True)))
+        used_bytes = self._runtime.in_use_bytes
+        facts = Facts(states, disks.is_new_leader, has_successor, used_bytes, NO_LIMIT)
         case = decide(facts)
         if case in (Case.DISKS_FULL, Case.ROOM):
             disks.is_cluster_full = case is Case.DISKS_FULL
@@ -122,6 +151,23 @@ class SpaceAlarm:
             else:  # A retry or a new alarm waits for another pause.
                 self._log.info(CLEARING, member_id=format_id(member_id))
                 self._propose(AlarmAction.DEACTIVATE, member_id)
+
+    def _has_successor(self, voters: Mapping[int, DiskState | None]) -> bool:
+        """A full leader polls the voters for their connections (`autopilot.leadership`).
+
+        The first response ends the wait if the silent voter is really down.
+        """
+        since_s = self._full_since_s
+        if since_s is None or self._runtime.tasks.now_s() - since_s > self._transfer_s:
+            return False
+        silent = {each for each, state in voters.items() if state is None}
+        for member_id in (each for each, state in voters.items() if state == DiskState.OK):
+            heard = self._peers.latest(member_id, Section.LEADERSHIP)
+            if heard is None or heard.asked_s < since_s:
+                return True
+            if heard.report.leadership and not silent.isdisjoint(heard.report.leadership.connected):
+                return True
+        return False
 
     def _quota_bytes(self, member_id: int) -> int | None:
         membership, own_bytes = self._member.membership, self._disks.own.quota_bytes or NO_LIMIT

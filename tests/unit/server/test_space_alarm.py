@@ -81,13 +81,16 @@ def test_an_alarm_that_is_raised_again_at_once_lasts_for_another_pause(in_memory
         ([OK, OK, LOW, LOW], {}, Case.DISKS_FULL),
         ([OK, LOW, None], {}, Case.DISKS_FULL),
         ([OK, LOW, None], {"is_new_leader": True}, Case.AWAITING_VOTERS),
+        ([LOW, OK, None], {"has_successor": True}, Case.AWAITING_SUCCESSOR),
+        ([LOW, LOW, OK, LOW, None], {"has_successor": True}, Case.DISKS_FULL),
         ([LOW, None, None], {}, Case.NO_QUORUM),
         ([OK], {"quota_bytes": None}, Case.FOREIGN_ALARM),
         ([OK], {"used_bytes": 90}, Case.QUOTA_FULL),
     ],
 )
 def test_the_decision(voters, changes, case):
-    assert decide(Facts(voters, False, used_bytes=89, quota_bytes=100)._replace(**changes)) is case
+    facts = Facts(voters, is_new_leader=False, has_successor=False, used_bytes=89, quota_bytes=100)
+    assert decide(facts._replace(**changes)) is case
 
 
 def started(in_memory_cluster, **settings):
@@ -115,8 +118,20 @@ def test_a_full_leader_yields_to_a_voter_that_reaches_a_quorum_with_room(in_memo
     cut_link(cluster, full, unreached)
     cluster.run(5.0)
     full.store.is_low = True
-    cluster.run(ALARM_PAUSE_S + 5.0)
-    assert cluster.leader() == other.name and not has_alarm(cluster)
+    changes = other.member.alarms.changes
+    cluster.run(5.0)
+    assert cluster.leader() == other.name and other.member.alarms.changes == changes
+
+
+def test_a_full_leader_raises_the_alarm_at_once_if_the_silent_voter_is_down(in_memory_cluster):
+    cluster, full, down, other = started(in_memory_cluster)
+    cluster.stop(down.name)
+    cluster.run(5.0)
+    full.store.is_low = True
+    for _ in range(30):
+        cluster.put(full.name, b"key", b"")
+        cluster.run(0.01)
+    assert other.member.alarms.nospace
 
 
 def test_a_priority_gives_a_full_member_no_leadership(in_memory_cluster):
