@@ -62,9 +62,7 @@ class Spares:
                     os.unlink(unused.pop())
 
     def _create(self, size_bytes: int) -> None:
-        if not os.path.isdir(self._directory):
-            OsFiles().make_directory(self._directory)
-            sync_directory(os.path.dirname(self._directory))
+        OsFiles().make_directory(self._directory)
         for _ in range(_BATCH_FILES):
             fd, path = tempfile.mkstemp(dir=self._directory)
             self._unused[size_bytes].append(path)
@@ -72,6 +70,8 @@ class Spares:
                 file.write(bytes(size_bytes))
                 if sys.platform == "linux":  # Start the write, so that one commit covers all files.
                     os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
+        # A rename must not become durable in its source directory alone, which would lose the file.
+        sync_directory(os.path.dirname(self._directory))
         sync_directory(self._directory)
 
 

@@ -115,3 +115,10 @@ def test_a_segment_whose_sync_has_failed_is_discarded(tmp_path, monkeypatch) -> 
         backup.segment(4, 6)
     backup.writer.spares.close()
     assert latest_index(tmp_path) == 4 and not list(tmp_path.glob("t/.spare-a/*"))
+
+
+def test_the_renames_are_durable_in_their_target_before_their_source(tmp_path, monkeypatch) -> None:
+    backup, synced = begin(tmp_path), []
+    monkeypatch.setattr(spares, "sync_directory", synced.append)
+    timeline = backup.segments(4, 40, size=2)[0].parent
+    assert synced == [str(timeline), str(timeline / ".spare-a")]
