@@ -32,6 +32,7 @@ from petcd.transport.http2.frame_format import (
 )
 from petcd.transport.http2.server import Http2ServerEngine
 from petcd.transport.options import TransportLimits
+from petcd.transport.rejections import Cause, Rejection
 from petcd.transport.router import Router
 from petcd.transport.scheduled_connection import ScheduledConnection
 from petcd.transport.tcp_listening import address_text
@@ -182,7 +183,7 @@ class ServerConnection(ScheduledConnection):
             return None
         engine = self._http1()
         if data[:1] == _TLS_HANDSHAKE:
-            self.listener.rejected(self.peer, _NO_TLS)
+            self.listener.rejected(self.peer, Rejection(_NO_TLS))
             engine.reject(HttpError(400, _NO_TLS))
         return engine
 
@@ -337,10 +338,10 @@ class ConnectionGroup:
         self.on_refused: Callable[[int], None] | None = None
         self.on_evicted: Callable[[str, str], None] | None = None
         self.refused = 0
-        self.on_rejected: Callable[[str, str, int], None] | None = None
+        self.on_rejected: Callable[[Rejection, str, int], None] | None = None
         self.on_certificate: Callable[[ServerConnection, str, Any], None] | None = None
         self.on_closed: Callable[[ServerConnection], None] | None = None
-        self._rejections: dict[str, tuple[str, int]] = {}
+        self._rejections: dict[Rejection, tuple[str, int]] = {}
         # Unlike a set, a dict has an order that does not depend on memory addresses.
         self.connections: dict[ServerConnection, None] = {}
         self.handshakes = Handshakes(self.loop)
@@ -412,12 +413,12 @@ class ConnectionGroup:
                 # `reject` and `evict` have callers that report the reason.
                 error = None if connection.evicted_until else engine.error
                 if error is not None and error.code != INADEQUATE_SECURITY:
-                    self.rejected(connection.peer, str(error))
+                    self.rejected(connection.peer, Rejection(str(error), Cause.HTTP2))
         is_empty = not self.connections and not self.handshakes
         if is_empty and self._all_gone is not None and not self._all_gone.done():
             self._all_gone.set_result(None)
 
-    def rejected(self, peer: str, why: str) -> None:
+    def rejected(self, peer: str, why: Rejection) -> None:
         """Count a connection that was rejected or closed with an error, for the next report."""
         if why in self._rejections or len(self._rejections) < _REASONS_MAX:
             first, count = self._rejections.get(why, (peer, 0))

@@ -110,7 +110,7 @@ def test_a_peer_is_accepted_from_the_addresses_of_its_certificate_only(
         )
         listener = Listener(Router(), lambda _, respond: respond.send(200, [], b"served"))
         listener.sources = SourceAddresses(lambda address, hosts: found and hosts == (host,))
-        listener.on_rejected = lambda why, peer, count: lines.append(why)
+        listener.on_rejected = lambda why, peer, count: lines.append(why.text)
         _, port = await listener.start(LOCAL, 0, ServerTls(settings, print))
         files = TlsSettings(cert_file=peer.cert, key_file=peer.key, trusted_ca_file=authority.ca)
         client = HttpClient(5.0, ClientTls(files, print))

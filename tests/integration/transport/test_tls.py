@@ -77,7 +77,7 @@ def ask(
     async def run() -> Heard:
         lines: list[str] = []
         listener = Listener(Router(), lambda _, respond: respond.send(200, [], b"served"))
-        listener.on_rejected = lambda why, peer, count: lines.append(why)
+        listener.on_rejected = lambda why, peer, count: lines.append(why.text)
         host, port = await listener.start("127.0.0.1", 0, ServerTls(settings, lines.append))
         before()
         if client is not None:
@@ -488,7 +488,7 @@ def test_clients_that_never_finish_their_handshake_are_cut_off(place: Place) -> 
     async def run() -> None:
         listener = Listener(Router())
         lines: list[str] = []
-        listener.on_rejected = lambda why, peer, count: lines.append(f"{why}: {count}")
+        listener.on_rejected = lambda why, peer, count: lines.append(f"{why.text}: {count}")
         host, port = await listener.start("127.0.0.1", 0, ServerTls(place.settings(), print))
         silent = [await asyncio.open_connection(host, port) for _ in range(3)]
         silent[0][1].write(b"\x16\x03\x01")

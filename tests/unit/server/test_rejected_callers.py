@@ -9,7 +9,8 @@ from petcd.server.observability.log import Logger
 from petcd.server.observability.rejected_callers import SERIES_MAX, RejectedCallers
 from petcd.server.observability.slow_callers import report_slow_callers
 from petcd.transport.grpc_status import CANCELLED, INVALID_ARGUMENT, PERMISSION_DENIED, UNAVAILABLE
-from petcd.transport.tls.handshake_errors import LEFT, TOO_SLOW
+from petcd.transport.rejections import Cause, Rejection
+from petcd.transport.tls.handshake_errors import LEFT, TOO_SLOW, rejection_for
 from tests.support.raft.peer_endpoints import Lines
 
 
@@ -51,9 +52,9 @@ def test_a_request_counts_if_one_host_keeps_failing(step_s, hosts, code, is_repo
 @pytest.mark.parametrize(
     ("why", "severities"),
     [
-        ("the client's certificate is revoked", {"warning"}),
-        ("the client ended the handshake: unknown ca", {"warning"}),
-        ("peer did not return a certificate", {"setup"}),
+        (Rejection("revoked", Cause.DISTRUST), {"warning"}),
+        (rejection_for("tlsv1 alert unknown ca"), {"warning"}),
+        (rejection_for("peer did not return a certificate"), {"setup"}),
         (LEFT, set()),
         (TOO_SLOW, set()),
     ],

@@ -1,5 +1,6 @@
 """Many concurrent handshakes, on a loop and a clock that the test controls."""
 
+from petcd.transport.tls.handshake_errors import TOO_SLOW
 from petcd.transport.tls.handshakes import HANDSHAKES_MAX, TIMEOUT_S, WAITING_MAX, Handshakes
 
 
@@ -17,10 +18,10 @@ class World:
 class Client:
     def __init__(self, world: World) -> None:
         self.world = world
-        self.ended = ""
+        self.ended: object = ""
         world.handshakes.begin(self)
 
-    def time_out(self, why: str) -> None:
+    def time_out(self, why: object) -> None:
         self.ended = why
         self.world.handshakes.end(self)
 
@@ -39,11 +40,11 @@ def test_slow_handshakes_time_out_and_the_oldest_is_evicted_at_the_limit() -> No
     first = Client(world)
     world.now = 1.0
     others = [Client(world) for _ in range(HANDSHAKES_MAX)]
-    assert "too long" in first.ended and len(world.handshakes) == HANDSHAKES_MAX
+    assert first.ended == TOO_SLOW and len(world.handshakes) == HANDSHAKES_MAX
     world.handshakes.end_slow(1.0 + TIMEOUT_S)
     assert not any(client.ended for client in others)
     world.handshakes.end_slow(1.1 + TIMEOUT_S)
-    assert all("too long" in client.ended for client in others) and not len(world.handshakes)
+    assert all(client.ended == TOO_SLOW for client in others) and not len(world.handshakes)
 
 
 def test_a_burst_that_outruns_the_thread_slows_the_accepts_and_evicts_nobody() -> None:

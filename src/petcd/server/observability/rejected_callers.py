@@ -13,8 +13,7 @@ from typing import Any
 
 from petcd.server.observability.log import LogLines
 from petcd.transport import grpc_status as status
-from petcd.transport.rejections import rejections
-from petcd.transport.tls.handshake_errors import LEFT, TOO_SLOW, is_distrust
+from petcd.transport.rejections import Cause, Rejection, rejections
 
 SPAN_S_MIN = 8.0
 REJECTIONS_MIN = 4
@@ -47,25 +46,25 @@ class RejectedCallers:
         self._series: dict[tuple[str, ...], tuple[float, float, int]] = {}
         self._quiet_until_s: dict[str, float] = {}
 
-    def client_connection(self, why: str, address: str, count: int) -> None:
+    def client_connection(self, why: Rejection, address: str, count: int) -> None:
         """Implement `Listener.on_rejected` for the client port."""
         rejections(self._log.warn)(why, address, count)
-        if is_distrust(why):
-            self._note("a certificate is rejected repeatedly on the client port", address, why)
-        elif why not in (LEFT, TOO_SLOW):
-            gap_s = GAP_S_MAX if "HTTP/2" in why else ROUTINE_GAP_S_MAX
-            self._note("a client's connections are rejected repeatedly", address, why, gap_s)
+        if why.cause is Cause.DISTRUST:
+            self._note("a certificate is rejected repeatedly on the client port", address, why.text)
+        elif why.cause is not Cause.ABANDONED:
+            gap_s = GAP_S_MAX if why.cause is Cause.HTTP2 else ROUTINE_GAP_S_MAX
+            self._note("a client's connections are rejected repeatedly", address, why.text, gap_s)
 
-    def peer_connection(self, why: str, address: str, count: int) -> None:
+    def peer_connection(self, why: Rejection, address: str, count: int) -> None:
         """Implement `Listener.on_rejected` for the peer port."""
         rejections(self._log.warn)(why, address, count)
-        if is_distrust(why):
-            self._note("a certificate is rejected repeatedly on the peer port", address, why)
-        elif why not in (LEFT, TOO_SLOW):
+        if why.cause is Cause.DISTRUST:
+            self._note("a certificate is rejected repeatedly on the peer port", address, why.text)
+        elif why.cause is not Cause.ABANDONED:
             self._note(
                 "connections to the peer port are rejected repeatedly",
                 address,
-                why,
+                why.text,
                 ROUTINE_GAP_S_MAX,
             )
 

@@ -5,8 +5,10 @@ The `other` argument names the remote side: "the client" or "the server".
 
 import ssl
 
-LEFT = "the client left during the TLS handshake"
-TOO_SLOW = "the TLS handshake took too long"
+from petcd.transport.rejections import Cause, Rejection
+
+LEFT = Rejection("the client left during the TLS handshake", Cause.ABANDONED)
+TOO_SLOW = Rejection("the TLS handshake took too long", Cause.ABANDONED)
 _NOT_TLS = ("wrong version number", "record layer failure", "packet length too long")
 """The error reasons that OpenSSL reports when the first bytes received are not a TLS record."""
 _UNTRUSTED = (18, 19, 20)
@@ -15,6 +17,10 @@ _UNTRUSTED = (18, 19, 20)
 
 class HandshakeFailed(Exception):
     """A server's handshake with a client failed. The message says why."""
+
+    def __init__(self, why: Rejection) -> None:
+        super().__init__(why.text)
+        self.why = why
 
 
 def reason_of(error: ssl.SSLError, other: str) -> str:
@@ -26,15 +32,15 @@ def reason_of(error: ssl.SSLError, other: str) -> str:
 
 
 def certificate_of(other: str) -> str:
-    """Return the start of every reason to reject a certificate, which identifies such a reason."""
+    """Return the start of every reason to reject a certificate."""
     return f"{other}'s certificate"
 
 
-def is_distrust(reason: str) -> bool:
-    """Return whether a server's reason says that either side rejected the other's certificate."""
-    alert = reason.partition("ended the handshake: ")[2]
-    is_alert = "certificate" in alert or alert == "unknown ca"
-    return is_alert or reason.startswith(certificate_of("the client"))
+def rejection_for(reason: str) -> Rejection:
+    """Translate the OpenSSL error reason of a server's failed handshake."""
+    alert = reason.partition("alert ")[2]
+    is_distrust = "certificate" in alert or alert == "unknown ca"
+    return Rejection(describe(reason, "the client"), Cause.DISTRUST if is_distrust else Cause.OTHER)
 
 
 def describe_rejection(error: ssl.SSLCertVerificationError, other: str) -> str:

@@ -14,6 +14,7 @@ from contextlib import suppress
 from queue import SimpleQueue
 from typing import Protocol
 
+from petcd.transport.rejections import Rejection
 from petcd.transport.tls.handshake_errors import TOO_SLOW
 
 TIMEOUT_S = 10.0
@@ -49,7 +50,7 @@ class Handshaking(Protocol):
     def end_step(self, outcome: bool | Exception) -> None:
         """Continue with the result or the exception of that function, or of `begin_step`."""
 
-    def time_out(self, why: str) -> None:
+    def time_out(self, why: Rejection) -> None:
         """Close the connection and report the reason."""
 
     def abort(self) -> None:

@@ -17,11 +17,12 @@ from collections.abc import Sequence
 
 from OpenSSL import SSL, crypto
 
+from petcd.transport.rejections import Cause, Rejection
 from petcd.transport.tls import verification
 from petcd.transport.tls.certificate import Certificate
 from petcd.transport.tls.cipher_suites import negotiation
 from petcd.transport.tls.go_rules import Usage
-from petcd.transport.tls.handshake_errors import HandshakeFailed, describe, describe_rejection
+from petcd.transport.tls.handshake_errors import HandshakeFailed, describe_rejection, rejection_for
 from petcd.transport.tls.pem_files import read_key_pair, read_trusted
 from petcd.transport.tls.record_io import RecordIo, SessionEnded, new_buffer
 from petcd.transport.tls.settings import PROTOCOLS, TlsError, TlsSettings
@@ -121,8 +122,9 @@ class ServerSession:
         except SSL.WantReadError:
             return False
         except SSL.Error as error:
-            rejection = self._tls.get_app_data().rejection
-            raise HandshakeFailed(rejection or describe(_reason(error), "the client")) from None
+            text = self._tls.get_app_data().rejection
+            why = Rejection(text, Cause.DISTRUST) if text else rejection_for(_reason(error))
+            raise HandshakeFailed(why) from None
         try:
             if self._verifier is not None:
                 chain = self._presented_chain()

@@ -16,6 +16,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, cast
 
+from petcd.transport.rejections import Cause, Rejection
 from petcd.transport.tcp_listening import address_text
 from petcd.transport.tls.handshake_errors import LEFT, HandshakeFailed, certificate_of
 from petcd.transport.tls.source_addresses import hosts_to_resolve
@@ -123,7 +124,7 @@ class TlsSocket(asyncio.Protocol):
         self._listener.handshakes.end(self)
         self._above.connection_lost(exc)
 
-    def _report_loss(self, why: str | None) -> None:
+    def _report_loss(self, why: Rejection | None) -> None:
         has_sent_data = self._session is not None or self._queued
         if why and has_sent_data and not self._ready and not self._closing:
             self._listener.rejected(self._peer, why)
@@ -148,7 +149,7 @@ class TlsSocket(asyncio.Protocol):
         assert self._socket is not None
         if not self._allow_plaintext:
             self._socket.write(_PLAINTEXT_RESPONSE)
-            self._fail("the client does not speak TLS, this port does (https://)")
+            self._fail(Rejection("the client does not speak TLS, this port does (https://)"))
             return
         self._listener.handshakes.end(self)
         self._socket.set_protocol(self._above)
@@ -177,8 +178,8 @@ class TlsSocket(asyncio.Protocol):
         assert self._socket is not None
         self._is_in_step, session = False, self._session
         if self._is_lost or self._socket.is_closing():
-            why = str(outcome) if isinstance(outcome, HandshakeFailed) else LEFT
-            self._report_loss(self._tls.rejection(session) if session and outcome is True else why)
+            why = outcome.why if isinstance(outcome, HandshakeFailed) else LEFT
+            self._report_loss(self._rejection(session) if session and outcome is True else why)
             return
         if isinstance(outcome, Exception) and not isinstance(outcome, HandshakeFailed):
             self.abort()
@@ -188,9 +189,9 @@ class TlsSocket(asyncio.Protocol):
         self._send(session.take_output())
         if isinstance(outcome, HandshakeFailed):
             self._take_queued()  # The socket must keep reading, to see the client's close.
-            self._fail(str(outcome))
+            self._fail(outcome.why)
         elif outcome:
-            rejection = self._tls.rejection(session)
+            rejection = self._rejection(session)
             checks_source = rejection is None and self._tls.settings.check_source
             if not (checks_source and self._start_lookup(session)):
                 self._open(rejection)
@@ -199,6 +200,12 @@ class TlsSocket(asyncio.Protocol):
             return
         if self._ended:
             self._socket.close()
+
+    def _rejection(self, session: ServerSession) -> Rejection | None:
+        """A client that presents no certificate is misconfigured, and not distrusted."""
+        text = self._tls.rejection(session)
+        cause = Cause.DISTRUST if session.rejection or session.chain else Cause.OTHER
+        return None if text is None else Rejection(text, cause)
 
     def _start_lookup(self, session: ServerSession) -> bool:
         """Start a DNS lookup if the client's certificate has names but does not list the client's
@@ -224,12 +231,10 @@ class TlsSocket(asyncio.Protocol):
         assert self._socket is not None
         self._socket.resume_reading()
         matches = not lookup.cancelled() and lookup.result()
-        rejection = (
-            f"{certificate_of('the client')} is not for {self._host}, where it connects from"
-        )
-        self._open(None if matches else rejection)
+        text = f"{certificate_of('the client')} is not for {self._host}, where it connects from"
+        self._open(None if matches else Rejection(text, Cause.DISTRUST))
 
-    def _open(self, rejection: str | None) -> None:
+    def _open(self, rejection: Rejection | None) -> None:
         """Hand the socket to the `ServerConnection` after the handshake. If `rejection` is None,
         the connection then serves requests. Otherwise the connection sends the text `rejection` to
         the client as an error, and closes."""
@@ -241,13 +246,13 @@ class TlsSocket(asyncio.Protocol):
         self._above.connection_made(cast(asyncio.BaseTransport, self))
         if rejection is not None:
             self._listener.rejected(self._peer, rejection)
-            self._above.reject(rejection)
+            self._above.reject(rejection.text)
         if not self._closing:
             self._deliver(data)
             if self._ended:
                 self._above.eof_received()
 
-    def _fail(self, why: str) -> None:
+    def _fail(self, why: Rejection) -> None:
         """Report the failed handshake, and close only the sending side of the socket. A full close
         could cause a TCP reset, which would discard the TLS alert before the client reads it."""
         self._closing = True
@@ -255,7 +260,7 @@ class TlsSocket(asyncio.Protocol):
         assert self._socket is not None
         self._socket.write_eof()
 
-    def time_out(self, why: str) -> None:
+    def time_out(self, why: Rejection) -> None:
         """Drop a client that is too slow to finish its handshake, or that keeps the connection open
         after its handshake has failed."""
         if not self._closing:
