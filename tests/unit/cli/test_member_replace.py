@@ -27,7 +27,7 @@ def plan_moves(data_dir: str, wal_dir: str, member_id: int) -> list[tuple[str, s
     ("errors", "is_refused"),
     [
         (["", ""], False),
-        (["", "Active Alarm(s): CORRUPT "], False),
+        (["", "CORRUPT"], False),
         (["", "context deadline exceeded"], True),
         ([""], True),
         ([], True),
@@ -39,7 +39,10 @@ def test_the_others_must_be_a_majority(
 ) -> None:
     def probe_all(session: Any, endpoints: list[str]) -> list[Health]:
         found = zip(endpoints, errors, strict=True)
-        return [Health(endpoint, not error, "1ms", error) for endpoint, error in found]
+        return [
+            Health(endpoint, not error, "1ms", error, has_alarms=error == "CORRUPT")
+            for endpoint, error in found
+        ]
 
     monkeypatch.setattr(member_replace, "probe_all", probe_all)
     others = OTHERS[: len(errors)]

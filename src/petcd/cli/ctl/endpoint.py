@@ -16,6 +16,7 @@ from petcd.client.blocking.channel import Channel
 from petcd.client.errors import PERMISSION_DENIED, ClientError
 from petcd.wire.kv import RangeRequest, RangeResponse
 from petcd.wire.maintenance import (
+    AlarmMember,
     AlarmType,
     HashKVRequest,
     HashKVResponse,
@@ -80,16 +81,16 @@ def _probe(session: Session, endpoint: str, channel: Channel) -> Health:
         if failure.message != PERMISSION_DENIED:  # a permission error counts as healthy, as in etcd
             error = str(failure)
     took = format_duration(time.perf_counter_ns() - started)
-    if not error:
-        error = _alarms(session, channel)
-    return Health(endpoint, not error, took, error)
-
-
-def _alarms(session: Session, channel: Channel) -> str:
+    if error:
+        return Health(endpoint, False, took, error)
     try:
         alarms = alarm_list(session, channel).alarms
     except ClientError:
-        return "Unable to fetch the alarm list"
+        return Health(endpoint, False, took, "Unable to fetch the alarm list")
+    return Health(endpoint, not alarms, took, _alarms_text(alarms), has_alarms=bool(alarms))
+
+
+def _alarms_text(alarms: list[AlarmMember]) -> str:
     names = AlarmType.names()
     known = (AlarmType.NOSPACE, AlarmType.CORRUPT)
     shown = [names[item.alarm] if item.alarm in known else "UNKNOWN" for item in alarms]

@@ -104,7 +104,8 @@ def _check_others(session: Session, others: list[Member], old: Member) -> None:
     needed = (len(voters) + (not old.isLearner)) // 2 + 1
     urls = {url: member.ID for member in voters for url in member.clientURLs}
     found = probe_all(session, list(urls)) if urls else []
-    healthy = {urls[health.endpoint] for health in found if _is_responsive(health.error)}
+    # Alarms do not block membership changes, and an alarm may be the reason for the replacement.
+    healthy = {urls[health.endpoint] for health in found if health.healthy or health.has_alarms}
     if len(healthy) < needed:
         raise CommandError(
             ERROR,
@@ -128,14 +129,6 @@ def _check_stopped(session: Session, old: Member) -> None:
             continue
         if response.header is not None and response.header.member_id == old.ID:
             raise CommandError(ERROR, f"member {old.ID:x} is running at {url}: stop it first")
-
-
-def _is_responsive(error: str) -> bool:
-    """Return True if a health check passed, or failed only because of alarms.
-
-    Alarms do not block membership changes, and an alarm may be the reason for the replacement.
-    """
-    return not error or error.startswith("Active Alarm(s): ")
 
 
 def _change[Response: Message](

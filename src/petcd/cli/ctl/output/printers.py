@@ -75,12 +75,15 @@ class Health:
     """The result of an endpoint health check.
 
     `took` is the duration of the check, formatted for display. `error` is empty if the endpoint is
-    healthy.
+    healthy. `has_alarms` is whether the endpoint is unhealthy only because of active alarms.
     """
 
-    __slots__ = ("endpoint", "error", "healthy", "took")
+    __slots__ = ("endpoint", "error", "has_alarms", "healthy", "took")
 
-    def __init__(self, endpoint: str, healthy: bool, took: str, error: str = "") -> None:
+    def __init__(
+        self, endpoint: str, healthy: bool, took: str, error: str = "", *, has_alarms: bool = False
+    ) -> None:
+        self.has_alarms = has_alarms
         self.endpoint = endpoint
         self.healthy = healthy
         self.took = took
