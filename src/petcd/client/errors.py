@@ -38,7 +38,6 @@ USER_EMPTY = "etcdserver: user name is empty"
 _STALE_TOKEN_3_5 = ("auth: invalid auth token", "auth: user name is empty")  # maintenance calls
 STALE_TOKEN = (INVALID_AUTH_TOKEN, AUTH_OLD_REVISION, USER_EMPTY, *_STALE_TOKEN_3_5)
 """The messages of the errors that a new login can resolve."""
-RESPONSE_LOST_PREFIX = "petcd: the write was applied, but its response was lost"
 NOT_SUPPORTED_FOR_LEARNER = "etcdserver: rpc not supported for learner"
 
 

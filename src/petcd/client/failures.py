@@ -16,6 +16,7 @@ class Failure(Enum):
     TOO_MANY_OPERATIONS = auto()  # --max-txn-ops
     TOO_LARGE = auto()  # --max-request-bytes, or gRPC's limit
     UNHEALTHY_CLUSTER = auto()  # A membership change would endanger the quorum.
+    RETIRED = auto()  # An operator has removed the member that wants to join.
     NO_USER = auto()
     WRONG_PASSWORD = auto()
     INVALID_TOKEN = auto()
@@ -25,8 +26,9 @@ class Failure(Enum):
     NOT_GRPC = auto()  # The server expects TLS, or another protocol.
 
 
-# The first match counts. A TLS error may quote other errors.
+# The first match counts. RETIRED quotes a name, and a TLS error may quote other errors.
 _TEXTS = {
+    Failure.RETIRED: ("an operator has removed this member",),
     Failure.TLS: ("x509: ", "tls: "),
     Failure.NOT_GRPC: ("the server speaks TLS", "the server does not speak HTTP/2"),
     Failure.NO_SPACE: ("database space exceeded",),
@@ -45,6 +47,19 @@ def failure_in(message: str) -> Failure:
     """Return the failure that the message of a status or of a connection error describes."""
     found = (each for each, texts in _TEXTS.items() if any(text in message for text in texts))
     return next(found, Failure.OTHER)
+
+
+_LOST_PREFIXES = (
+    "petcd: the write was applied, but its response was lost",
+    "stream terminated by RST_STREAM",  # also from a proxy
+    "context deadline exceeded",  # etcd sends its timeouts and cancellations with the code Unknown.
+    "context canceled",
+)
+
+
+def is_response_lost(message: str) -> bool:
+    """Return whether a request may have been applied, whatever the status code says."""
+    return message.startswith(_LOST_PREFIXES)
 
 
 class CertificateProblem(Enum):

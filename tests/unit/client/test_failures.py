@@ -4,6 +4,7 @@ import pytest
 
 from petcd.client.errors import InvalidArgument, Unavailable
 from petcd.client.failures import Failure, failure_in
+from petcd.core.cluster.join_rules import RETIRED
 from petcd.tools.migrate.survey import needs_login
 
 
@@ -26,3 +27,7 @@ def test_a_message_has_one_failure(message: str, expected: Failure) -> None:
 def test_the_caller_s_own_words_are_not_taken_for_the_server_s() -> None:
     assert needs_login(InvalidArgument("etcdserver: user name is empty"))
     assert not needs_login(Unavailable("etcdserver: no leader").during("get 'permission denied'"))
+
+
+def test_the_rejection_of_a_retired_member_is_recognized_whatever_its_name() -> None:
+    assert failure_in(f"{RETIRED}. To bring it back, add 'tls: refused'") is Failure.RETIRED

@@ -9,10 +9,12 @@ from typing import Final
 from petcd.api.json_gateway.method_calls import HttpResponse
 from petcd.api.json_gateway.responses import http_status
 from petcd.base.go_text.quoting import shorten
+from petcd.client.failures import Failure, failure_in
 from petcd.transport.grpc_status import (
     CANCELLED,
     DEADLINE_EXCEEDED,
     INTERNAL,
+    RESOURCE_EXHAUSTED,
     UNAVAILABLE,
     UNKNOWN,
 )
@@ -81,7 +83,8 @@ def describe_error(code: int, text: str, is_write: bool) -> tuple[int, str]:
     known = _KNOWN_ERRORS.get(message)
     if known is not None:
         return known
-    if "larger than max" in message:  # gRPC's size limit, slightly above etcd's, was exceeded
+    # The standalone console relays gRPC's own size limit, which is slightly above etcd's.
+    if code == RESOURCE_EXHAUSTED and failure_in(message) is Failure.TOO_LARGE:
         return _TOO_LONG
     may_be_applied = is_write and code in INDETERMINATE
     return http_status(code), message + _MAYBE_APPLIED if may_be_applied else message

@@ -17,16 +17,10 @@ from petcd.client.durations import Duration, to_seconds
 from petcd.client.requests.call import Call
 from petcd.client.settings import endpoint_of
 from petcd.wire.codec import DecodeError
+lazy from petcd.client.failures import is_response_lost
 
 _LOST = (e.Unavailable, e.DeadlineExceeded, e.Cancelled, e.Internal)
 """Errors after which the client cannot know whether the server applied a request that was sent."""
-_LOST_PREFIXES = (
-    e.RESPONSE_LOST_PREFIX,
-    "stream terminated by RST_STREAM",
-    e.CONTEXT_DEADLINE,  # etcd sends its own timeouts and cancellations with the code Unknown.
-    "context canceled",
-)
-"""The messages of such errors with other codes."""
 ATTEMPT_MIN_S = 0.1
 """A request is not retried with less than this time left."""
 
@@ -131,7 +125,7 @@ class Calls:
         OutcomeUnknown.
         """
         error = e.classified(error)
-        is_lost = isinstance(error, _LOST) or error.message.startswith(_LOST_PREFIXES)
+        is_lost = isinstance(error, _LOST) or is_response_lost(error.message)
         if is_lost and not call.reads and not error.unprocessed:
             error = _unknown(error)
         elif error.message == e.NO_SPACE and (call.reads or call.path == methods.LEASE_GRANT):

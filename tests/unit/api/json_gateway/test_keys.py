@@ -12,7 +12,13 @@ from petcd.api.json_gateway.keys import GRANT, PUT, RANGE, REVOKE, serve_key
 from petcd.api.json_gateway.method_calls import HttpResponse, MethodCalls
 from petcd.api.tasks import Promise, Tasks
 from petcd.base.scheduler import CallerGone
-from petcd.transport.grpc_status import DEADLINE_EXCEEDED, NOT_FOUND, UNAVAILABLE, UNKNOWN
+from petcd.transport.grpc_status import (
+    DEADLINE_EXCEEDED,
+    NOT_FOUND,
+    RESOURCE_EXHAUSTED,
+    UNAVAILABLE,
+    UNKNOWN,
+)
 from petcd.transport.http import HttpRequest
 from petcd.transport.router import Router
 from petcd.wire import rpcs
@@ -92,3 +98,9 @@ def test_etcds_reason_for_the_end_of_a_watch_is_understood() -> None:
         0, "etcdserver: permission denied", False
     )
     assert describe_error(UNKNOWN, reason, False)[0] == 403
+
+
+def test_only_the_size_limit_of_grpc_counts_as_too_large() -> None:
+    text = "grpc: received message larger than max (11 vs. 10)"
+    assert describe_error(RESOURCE_EXHAUSTED, text, True)[0] == 413
+    assert describe_error(UNKNOWN, f"no such key: {text}", False)[0] == 500

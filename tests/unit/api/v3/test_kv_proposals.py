@@ -9,7 +9,7 @@ from petcd.api.errors import DATA_LOSS
 from petcd.api.tasks import Promise, Tasks
 from petcd.api.v3.kv import KvService
 from petcd.base.errors import Overloaded
-from petcd.client.errors import RESPONSE_LOST_PREFIX
+from petcd.client.failures import is_response_lost
 from petcd.core.member.errors import NoSpace
 from petcd.core.mvcc.errors import Compacted, StoreReplaced
 from petcd.core.mvcc.store import DeleteOutcome
@@ -156,4 +156,4 @@ def test_an_applied_write_whose_response_is_lost_gets_a_status_that_no_client_re
     call = FakeCall()
     getattr(KvService(host), method)(call, request.encode())
     assert call.code == DATA_LOSS and not pins
-    assert call.text.startswith(RESPONSE_LOST_PREFIX)
+    assert is_response_lost(call.text)
