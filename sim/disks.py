@@ -5,6 +5,8 @@ succeed or must get a NOSPACE error. While no more than a minority has ever been
 write at all may be rejected, even if a link between two followers is cut. A tight disk has no room
 for a snapshot. A short disk makes the WAL delete its old segments. On a full disk, commits fail
 too. No acknowledged write may be lost.
+
+Random changes rarely hit the leader or the member that an alarm names, so some runs end with both.
 """
 
 from collections.abc import Collection
@@ -52,15 +54,66 @@ class Disks(StaticCluster):
         self._down: Slot | None = None
         self._untouched = set(self.slots)
         self._acknowledged_revision = 0
+        self._has_finale = seed % 5 == 1
 
     def run(self) -> None:
         """Raises InvariantViolation."""
         self.schedule.run(self.schedule.now_s + 5 * STEP_S)
         for _ in range(CHANGES):
             self._change(self.random.choice(self.slots))
-            outcomes = [self._write() for _ in range(SETTLE_STEPS - 1)]
-            outcomes.append(self._write(avoided=self._stuck_members()))
-            self._judge(outcomes)
+            self._settle()
+        if self._has_finale:
+            self._restore()
+            self._fill_leader_with_a_cut_link()
+            self._lose_the_member_of_the_alarm()
+
+    def _settle(self, avoided: Collection[Slot] = ()) -> None:
+        outcomes = [self._write(avoided) for _ in range(SETTLE_STEPS - 1)]
+        outcomes.append(self._write([*avoided, *self._stuck_members()]))
+        self._judge(outcomes)
+
+    def _restore(self) -> None:
+        self.partition(set())
+        if self._down is not None:
+            self._down.start()
+            self._down = None
+        for slot in self.slots:
+            self.set_disk(slot, ROOMY)
+        self._shorten_wal_reserves()
+        self._settle()
+        self._untouched = set(self.slots)
+
+    def _fill_leader_with_a_cut_link(self) -> None:
+        leader = leader_of(self.slots)
+        assert leader is not None
+        other, successor = self.random.sample([one for one in self.slots if one is not leader], 2)
+        cut = {(leader.info.id, other.info.id), (other.info.id, leader.info.id)}
+        self.wires.cut_links(cut, self.schedule.now_s)
+        self.schedule.run(self.schedule.now_s + 3 * STEP_S)
+        self.set_disk(leader, SHORT)
+        until_s = self.schedule.now_s + STEP_S
+        while leader_of(self.slots) is leader and self.schedule.now_s < until_s:
+            self.schedule.run(self.schedule.now_s + 0.005)
+        # The successor hears from the full member first.
+        self.wires.cut_links({*cut, (other.info.id, successor.info.id)}, self.schedule.now_s)
+        self.schedule.run(self.schedule.now_s + 1)
+        self.wires.cut_links(cut, self.schedule.now_s)
+        self._settle(avoided=[leader, other])
+        self.partition(set())
+
+    def _lose_the_member_of_the_alarm(self) -> None:
+        self._untouched.clear()
+        for slot in self.slots:
+            self.set_disk(slot, SHORT)
+        self._settle()
+        leader = leader_of(self.slots)
+        assert leader is not None and leader.engine is not None
+        named_id = leader.engine.member.alarms.get()[0].memberID
+        self._down = next(slot for slot in self.slots if slot.info.id == named_id)
+        self._down.end(power_lost=True)
+        for slot in self.slots:
+            self.set_disk(slot, ROOMY)
+        self._settle()
 
     def _change(self, slot: Slot) -> None:
         self._untouched.discard(slot)
@@ -81,6 +134,9 @@ class Disks(StaticCluster):
                 self.partition({slot.info.name})
             else:
                 slot.end(power_lost=True)
+        self._shorten_wal_reserves()
+
+    def _shorten_wal_reserves(self) -> None:
         for each, disk in self._disks.items():
             if each.engine is not None:
                 each.engine.opened.wal.reserve.is_short = disk in (SHORT, FULL)
