@@ -50,6 +50,9 @@ WAL_WRITES_BYTES, MINORITY_WRITES_BYTES = 40 * MIB, 420 * MIB
 MEMORY_GROWTH_BYTES_MAX = 220 * MIB
 TIMEOUT_S = 10.0
 COMPACTION_TIMEOUT_S = 50.0  # After a minute, a member aborts a paused download in any case.
+# Without a free block, btrfs tries to reclaim space before each write call, even an overwrite.
+# A compaction makes thousands of such calls, which take about 10 ms each.
+BTRFS_COMPACTION_TIMEOUT_S = 300.0
 FLAGS = (
     *("--auto-compaction-retention=0", "--election-timeout=3000", "--max-txn-ops=1000"),
     *("--snapshot-count=100", "--log-level=info"),
@@ -101,12 +104,10 @@ def draw(seed: int) -> Case:
     members = random.choice((1, 3, 3, 3))
     victims = random.choice((FOLLOWER, LEADER, MAJORITY, STUCK, ALL)) if members > 1 else ALL
     disks = random.choice((SHARED, SHARED, DATA, BOTH, DATA if cause == OWN_DATA else WAL))
-    value_bytes, file_system = random.choice((600, 1500, 4100, 30_000)), FILE_SYSTEMS[seed % 3]
-    # On btrfs, a compaction can take minutes while another program keeps requesting space.
-    can_compact = (file_system, cause) != ("btrfs", GREEDY)
+    value_bytes = random.choice((600, 1500, 4100, 30_000))
     return Case(
         seed=seed,
-        file_system=file_system,
+        file_system=FILE_SYSTEMS[seed % 3],
         members=members,
         victims=victims,
         disks=DATA if (victims, disks) == (STUCK, WAL) else disks,
@@ -114,7 +115,7 @@ def draw(seed: int) -> Case:
         is_slow=random.random() < 0.4,
         value_bytes=value_bytes,
         events=tuple(random.sample((STOP, KILL, DOWNLOAD, DEFRAG), random.randint(1, 3))),
-        has_delete=random.random() < 0.7 and can_compact,
+        has_delete=random.random() < 0.7,
         has_laggard=victims in (FOLLOWER, MAJORITY) and random.random() < 0.4,
         has_quota=seed % 4 != 0,
         has_backup=random.random() < 0.3,
@@ -253,7 +254,9 @@ class Trial:
         members = [member for member in self.cluster.running() if member not in avoided]
         return self._random.choice(members or self._members)
 
-    async def _request(self, path: str, request, member: Server | None = None) -> bytes:
+    async def _request(
+        self, path: str, request, member: Server | None = None, timeout_s: float = 90
+    ) -> bytes:
         """Repeat a request until it succeeds, because an election can interrupt it."""
         errors = []
 
@@ -264,14 +267,15 @@ class Trial:
                 errors.append(error)
                 return [b""] if path == COMPACT and "has been compacted" in str(error) else []
 
-        return (await self._wait(attempt, lambda: f"{path} fails: {errors[-1]!r}"))[0]
+        return (await self._wait(attempt, lambda: f"{path} fails: {errors[-1]!r}", timeout_s))[0]
 
     async def _write_more(self, size_bytes: int, failure: str) -> None:
         goal_bytes = self._written_bytes + size_bytes
         await self._wait(lambda: self._written_bytes >= goal_bytes, lambda: failure)
 
-    async def _compact(self) -> None:
-        await self._request(COMPACT, kv.CompactionRequest(revision=self._revision, physical=True))
+    async def _compact(self, timeout_s: float = 90) -> None:
+        request = kv.CompactionRequest(revision=self._revision, physical=True)
+        await self._request(COMPACT, request, timeout_s=timeout_s)
 
     # -- the steps of a case ---------------------------------------------------------------------
 
@@ -402,8 +406,10 @@ class Trial:
         self._revision = max(self._revision, reply.header.revision)
         for key in [key for key in self._model.acknowledged if key.startswith(JUNK)]:
             self._model.acknowledged[key] = None
-        async with asyncio.timeout(COMPACTION_TIMEOUT_S):
-            await self._compact()
+        is_slow = (self._case.file_system, self._case.cause) == ("btrfs", GREEDY)
+        timeout_s = BTRFS_COMPACTION_TIMEOUT_S if is_slow else COMPACTION_TIMEOUT_S
+        async with asyncio.timeout(timeout_s):
+            await self._compact(timeout_s)
         await self._check_reads()
 
     # -- checks ----------------------------------------------------------------------------------
@@ -420,9 +426,7 @@ class Trial:
 
     def _supervise(self) -> None:
         is_minority = self._case.is_minority
-        # A full leader that lacks a link raises the alarm, which its successor clears.
-        may_reject = not is_minority or (self._case.victims == LEADER and self._case.link)
-        assert may_reject or not self._rejections, "a minority has raised NOSPACE"
+        assert not (is_minority and self._rejections), "a minority has raised NOSPACE"
         for member in self.cluster.running():
             may_exit = is_minority and member in self._victims
             if member.process.poll() is not None:
