@@ -1,6 +1,7 @@
 """The quota and other limits end in a NOSPACE alarm that can be cured.
 
-`test_disk_shortages.py` generates the cases of full disks. A btrfs quota group needs root.
+`test_disk_shortages.py` generates full disks under puts. The full disks here add leases, v2 keys
+and the commands of `petcd doctor`. A small disk and a btrfs quota group need root.
 """
 
 import asyncio
@@ -36,7 +37,7 @@ from tests.support.tls.secure_members import SecureMember
 
 pytestmark = pytest.mark.timeout(300)
 
-QUOTA_BYTES = 1_500_000
+QUOTA_BYTES, UNREACHED_QUOTA_BYTES = 1_500_000, 40_000_000
 
 
 class Site:
@@ -169,8 +170,10 @@ def _disk_with_quota(directory: Path) -> Iterator[Callable[[int], None]]:
         run(["umount", "-l", directory], check=True)
 
 
-def _start(stack: ExitStack, tmp_path: Path, count: int, is_secure: bool) -> Cluster:
-    flags = (f"--quota-backend-bytes={QUOTA_BYTES}", "--auto-compaction-retention=0")
+def _start(stack: ExitStack, tmp_path: Path, count: int, is_secure: bool, is_disk: bool) -> Cluster:
+    """With `is_disk`, other files nearly fill the data disks of the last two members."""
+    quota_bytes = UNREACHED_QUOTA_BYTES if is_disk else QUOTA_BYTES
+    flags = (f"--quota-backend-bytes={quota_bytes}", "--auto-compaction-retention=0")
     flags += ("--heartbeat-interval=100", "--election-timeout=3000")
     authority, names = Authority(tmp_path), [f"m{n}" for n in range(count)]
     cluster = Cluster(
@@ -182,9 +185,18 @@ def _start(stack: ExitStack, tmp_path: Path, count: int, is_secure: bool) -> Clu
         ]
     )
     stack.callback(cluster.close)
+    small = cluster.members[-2:] if is_disk else []
+    for member in small:
+        try:
+            stack.enter_context(small_disk(member.folder / "data", 100 << 20))
+        except CannotMount as error:
+            pytest.skip(str(error))
+        member.flags += (f"--wal-dir={member.folder / 'wal'}",)
     for member in cluster.members:
         member.spawn()
     asyncio.run(cluster.wait_healthy(120))
+    for member in small:
+        fill(member.folder / "data", 8 << 20)  # The member stops 5 MiB before the end.
     return cluster
 
 
@@ -203,12 +215,22 @@ def _run_commands(commands: list[str]) -> str:
     return ended.stdout + ended.stderr
 
 
-@pytest.mark.parametrize("workload", WORKLOADS)
-def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, workload) -> None:
+@pytest.mark.parametrize(
+    ("workload", "is_disk"),
+    [
+        *((each, False) for each in WORKLOADS),
+        (_long_keys, True),
+        (_v2_keys, True),
+        (_leased_keys, True),
+    ],
+)
+def test_deleting_keys_and_following_doctor_restores_writes(
+    tmp_path: Path, workload, is_disk: bool
+) -> None:
     number = WORKLOADS.index(workload)
     count = 3 if number % 3 == 1 else 1
     with ExitStack() as stack:
-        cluster = _start(stack, tmp_path, count, is_secure=number % 2 == 0)
+        cluster = _start(stack, tmp_path, count, is_secure=number % 2 == 0, is_disk=is_disk)
         site = Site(cluster.members[0], stack)
 
         def statuses() -> list[StatusResponse]:
@@ -217,7 +239,8 @@ def test_deleting_keys_and_following_doctor_restores_writes(tmp_path: Path, work
 
         written = _fill(site, workload)
         wait_until(lambda: "NOSPACE" in site.run(etcdctl, "alarm", "list"))
-        assert written >= 5
+        in_use_bytes = max(each.dbSizeInUse for each in wait_until(statuses))
+        assert written >= 5 and in_use_bytes < UNREACHED_QUOTA_BYTES / 2
         if number < len(WORKLOADS) // 2:
             commands = site.alarm_commands()
             _delete(site, workload)
