@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 
 from petcd.core.cluster import format_id
 from petcd.core.member.apply import ALARM
-from petcd.core.member.quota import CLEAR_SHARE
+from petcd.core.member.quota import Quota
 from petcd.server.cycle.proposals import Proposals
 from petcd.server.observability.log import LogLines
 from petcd.server.peers.peer_table import PeerTable
@@ -85,7 +85,7 @@ def decide(facts: Facts) -> Case:
     if facts.quota_bytes is None:
         return Case.FOREIGN_ALARM
     # The next writes would reach the quota again.
-    if facts.used_bytes >= CLEAR_SHARE * facts.quota_bytes:
+    if not Quota(facts.quota_bytes).may_clear_alarm(facts.used_bytes):
         return Case.QUOTA_FULL
     return Case.ROOM
 
