@@ -29,6 +29,8 @@ from petcd.wire.codec import DecodeError, Message
 
 PARTICIPANTS_MAX: Final = 200
 JOBS_MAX: Final = 1000
+LISTED_BYTES_MAX: Final = 16 << 20
+"""A listing ends early once it has read this much. The page repeats it every few seconds."""
 EXCERPT_BYTES: Final = 200
 ERROR_BYTES: Final = 2000
 WRITER_TTL_S: Final = 60
@@ -153,12 +155,14 @@ async def _jobs(context: Context, request: console.JobsRequest) -> Message:
     if request.id:
         job = await queue.get(to_text(request.id))
         return console.JobsResponse(jobs=[] if job is None else [_job(keys, job)])
+    read_bytes = 0
     async for job in Inventory(context, keys).jobs(dead=True) if request.dead else queue.jobs():
         if (job.state == "dead") != request.dead:
             break
-        if len(response.jobs) == bounded(request.limit, JOBS_MAX):
+        if len(response.jobs) == bounded(request.limit, JOBS_MAX) or read_bytes > LISTED_BYTES_MAX:
             response.more = True
             break
+        read_bytes += len(job.pair.raw_value)
         response.jobs.append(_job(keys, job))
     return response
 

@@ -86,7 +86,8 @@ export class QueueJobs {
         list.limit += PER_CLICK;
         this.#refresh();
       };
-      update(list.foot, Boolean(more) && (list.limit < JOBS_MAX ? button(t("Show more"), showMore) : h("span", { class: "quiet" }, t("Enter a job ID to find one of the later jobs."))));
+      const hasRoom = jobs.length >= list.limit && list.limit < JOBS_MAX; // The server ends a list of large jobs early.
+      update(list.foot, Boolean(more) && (hasRoom ? button(t("Show more"), showMore) : h("span", { class: "quiet" }, t("Enter a job ID to find one of the later jobs."))));
     }));
   }
 

@@ -24,7 +24,7 @@ from petcd.client.aio.recipes.claiming import NoJob
 from petcd.client.aio.recipes.claims import Sent
 from petcd.client.aio.recipes.copier import Copier
 from petcd.client.aio.recipes.group_progress import GroupProgress, Progress
-from petcd.client.aio.recipes.inventory import PAGE_KEYS
+from petcd.client.aio.recipes.inventory import FIRST_PAGE_KEYS, PAGE_KEYS, limit_after
 from petcd.client.aio.recipes.job_keys import PRIORITY, job_id, place_of
 from petcd.client.aio.recipes.lookup import check_id
 from petcd.client.aio.recipes.message_log import MessageLog
@@ -132,13 +132,13 @@ class Group[V](Queue[V]):
         async for job in super()._live_jobs():
             yield job
         position = (await self._progress.position(0, self._context.deadline(None))).position
-        reader = MessageReader(self._log)
-        while page := (await reader.read(position, None, PAGE_KEYS, None)).page:
+        reader, limit = MessageReader(self._log), FIRST_PAGE_KEYS
+        while page := (await reader.read(position, None, min(limit, PAGE_KEYS), None)).page:
             for pair in page:
                 yield self._as_job(pair)
             if not page.more:
                 return
-            position = page[-1].create_revision
+            position, limit = page[-1].create_revision, limit_after(page)
 
     def _as_job(self, message: KeyValue[bytes]) -> JobInfo[V]:
         id = job_id(f"{PRIORITY:03}/{message.create_revision:016x}")

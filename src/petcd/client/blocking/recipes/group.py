@@ -24,7 +24,7 @@ from petcd.client.blocking.recipes.claiming import NoJob
 from petcd.client.blocking.recipes.claims import Sent
 from petcd.client.blocking.recipes.copier import Copier
 from petcd.client.blocking.recipes.group_progress import GroupProgress, Progress
-from petcd.client.blocking.recipes.inventory import PAGE_KEYS
+from petcd.client.blocking.recipes.inventory import FIRST_PAGE_KEYS, PAGE_KEYS, limit_after
 from petcd.client.blocking.recipes.job_keys import PRIORITY, job_id, place_of
 from petcd.client.blocking.recipes.lookup import check_id
 from petcd.client.blocking.recipes.message_log import MessageLog
@@ -131,13 +131,13 @@ class Group[V](Queue[V]):
         self._unused.dismiss()
         yield from super()._live_jobs()
         position = (self._progress.position(0, self._context.deadline(None))).position
-        reader = MessageReader(self._log)
-        while page := (reader.read(position, None, PAGE_KEYS, None)).page:
+        reader, limit = MessageReader(self._log), FIRST_PAGE_KEYS
+        while page := (reader.read(position, None, min(limit, PAGE_KEYS), None)).page:
             for pair in page:
                 yield self._as_job(pair)
             if not page.more:
                 return
-            position = page[-1].create_revision
+            position, limit = page[-1].create_revision, limit_after(page)
 
     def _as_job(self, message: KeyValue[bytes]) -> JobInfo[V]:
         id = job_id(f"{PRIORITY:03}/{message.create_revision:016x}")

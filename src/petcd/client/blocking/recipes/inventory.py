@@ -27,10 +27,17 @@ from petcd.client.transactions import Delete, Get, Key, Txn
 
 PAGE_KEYS, PURGE_JOBS = 100, 30
 """The jobs per read and per deletion. By default, a transaction may have 128 operations."""
+FIRST_PAGE_KEYS, PAGE_BYTES = 8, 4 << 20
+"""A listing learns the size of the values from a short page, and then aims at pages of this size."""
 PURGE_LISTED_JOBS = 3000
 """A purge lists this many jobs, and deletes the last ones first. At the front, it would keep
 finding jobs that workers have just taken."""
 NO_REASON = "no error was stored: the store had no room, or the worker was older than 0.8.0"
+
+
+def limit_after(page: Page[bytes]) -> int:
+    """Return how many values like those of `page` fit in PAGE_BYTES."""
+    return max(1, PAGE_BYTES * len(page) // (1 + sum(len(pair.raw_value) for pair in page)))
 
 
 class Inventory[V]:
@@ -88,9 +95,14 @@ class Inventory[V]:
 
     def jobs(self, *, dead: bool) -> Iterator[JobInfo[V]]:
         """Yield either the dead jobs or the others, in the order of their keys."""
-        keys = self._keys
-        for page in self._pages(keys.dead if dead else keys.jobs, Get(limit=PAGE_KEYS)):
+        prefix = self._keys.dead if dead else self._keys.jobs
+        wanted = Get(start=prefix, end=prefix + job_keys.END, limit=FIRST_PAGE_KEYS)
+        while page := self._page(wanted):
             yield from self._describe(list(page))
+            if not page.more:
+                return
+            limit = min(PAGE_KEYS, limit_after(page))
+            wanted = replace(wanted, start=page[-1].key + "\0", limit=limit)
 
     def get(self, id: str) -> JobInfo[V] | None:
         """Return the job with `id`, if it exists."""
