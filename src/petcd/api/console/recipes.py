@@ -190,8 +190,10 @@ async def _change(context: Context, request: console.ChangeJobRequest) -> Messag
     job = await queue.get(id)
     if job is None or job.pair.revision != request.revision:
         return console.ChangeJobResponse()
+    inventory = Inventory(context, QueueKeys(to_text(request.queue)))
     try:
-        is_changed = await (queue.revive(id) if request.revive else queue.cancel(id))
+        with queue.writer.borrow() as writer:
+            is_changed = await inventory.change(writer, job, revives=request.revive)
     finally:
         await queue.writer.owner.close()
-    return console.ChangeJobResponse(succeeded=bool(is_changed))
+    return console.ChangeJobResponse(succeeded=is_changed)

@@ -28,7 +28,7 @@ from petcd.client.transactions import Delete, Get, Key, Txn
 PAGE_KEYS, PURGE_JOBS = 100, 30
 """The jobs per read and per deletion. By default, a transaction may have 128 operations."""
 FIRST_PAGE_KEYS, PAGE_BYTES = 8, 4 << 20
-"""A listing learns the size of the values from a short page, and then aims at pages of this size."""
+"""A listing learns the size of the values from a short page, and then aims at this page size."""
 PURGE_LISTED_JOBS = 3000
 """A purge lists this many jobs, and deletes the last ones first. At the front, it would keep
 finding jobs that workers have just taken."""
@@ -147,6 +147,17 @@ class Inventory[V]:
             reviving = Txn(unchanged, [*moving[:2], Delete(keys.error(key))])
             revived += await writer.move(reviving, moving[2:], self._context.deadline(None))
         return revived
+
+    async def change(self, writer: Writer, job: JobInfo[bytes], *, revives: bool) -> bool:
+        """Revive or delete a listed job, unless it runs or has changed. Return whether it was done.
+
+        A group's unread message is no job yet, and stays in its topic.
+        """
+        keys, pair = self._keys, job.pair
+        if revives:
+            return job.state == "dead" and bool(await self.revive(writer, [pair]))
+        is_idle = job.state != "running" and pair.key.startswith((keys.jobs, keys.dead))
+        return is_idle and bool(await self._delete(writer, [pair]))
 
     async def cancel(self, writer: Writer, id: str) -> bool:
         """Delete the job with `id`, unless it is running. Return whether it was deleted."""
