@@ -302,6 +302,24 @@ def test_logging_out_ends_every_tab_and_its_token_on_every_member(
     page.see("live", ".state")
 
 
+@pytest.mark.petcd(users={"root": "r", "ann": "a"})
+def test_unsaved_edits_outlast_a_logout_only_for_their_author(
+    page: Browser, petcd_server: petcd.Server
+) -> None:
+    with petcd_server.client() as root:
+        root["a"] = "saved"
+        root.users.grant("ann", "root")
+    page.go(f"{petcd_server.endpoint}/console/#/keys/a")
+    log_in(page)
+    see_value(page, "saved")
+    page.type("textarea.value", "unsaved")
+    for user, value in (("root", "unsaved"), ("ann", "saved")):
+        page.click("Log out")
+        page.see("This cluster requires authentication", "dialog")
+        log_in(page, user, user[0])
+        see_value(page, value)
+
+
 @pytest.mark.petcd(users={"root": "r"})
 def test_the_page_is_not_live_after_its_login_has_ended(
     page: Browser, petcd_server: petcd.Server

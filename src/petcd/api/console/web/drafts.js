@@ -17,8 +17,11 @@ import { toJson } from "./integers.js";
 const unstored = new Map();
 addEventListener("beforeunload", (event) => unstored.size && event.preventDefault());
 
+const PREFIX = "draft ";
+const AUTHOR = "author of drafts";
+
 /** @param {string} key */
-const nameOf = (key) => `draft ${toBase64(key)}`;
+const nameOf = (key) => PREFIX + toBase64(key);
 
 export const drafts = {
   /**
@@ -47,5 +50,17 @@ export const drafts = {
   remove(key) {
     sessionStorage.removeItem(nameOf(key));
     unstored.delete(key);
+  },
+
+  /**
+   * Call after each login. Drafts outlast a logout, but another user must not see or save them.
+   * @param {string} user
+   */
+  keepOnlyOf(user) {
+    if ((sessionStorage.getItem(AUTHOR) ?? user) !== user) {
+      Object.keys(sessionStorage).filter((name) => name.startsWith(PREFIX)).forEach((name) => sessionStorage.removeItem(name));
+      unstored.clear();
+    }
+    sessionStorage.setItem(AUTHOR, user);
   },
 };

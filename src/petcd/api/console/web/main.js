@@ -3,6 +3,7 @@
 import { call, hooks, session, useCertificate } from "./api.js";
 import { ask } from "./dialogs.js";
 import { attempt, button, fill, h, icon, iconButton, note } from "./dom.js";
+import { drafts } from "./drafts.js";
 import { AuditPage } from "./audit.js";
 import { ClusterPage } from "./cluster.js";
 import { required, textField } from "./fields.js";
@@ -120,6 +121,7 @@ async function askForLogin() {
     const { token } = await call("v3/auth/authenticate", { name, password }, { isBackground: true });
     session.begin(name, token);
     noteLogin();
+    drafts.keepOnlyOf(name);
     lastUser = name;
   };
   const body = h("p", { class: "quiet" }, text);
