@@ -31,7 +31,8 @@ from petcd.storage.files import OsFiles, sync_data, sync_directory
 
 # A spare file is written twice, so a larger one would save little.
 SIZES: Final = (4 << 10, 8 << 10, 16 << 10)
-_BATCH_FILES: Final = 16
+# Each batch of spare files costs one commit.
+_BATCH_BYTES: Final = 256 << 10
 
 
 class Spares:
@@ -63,7 +64,7 @@ class Spares:
 
     def _create(self, size_bytes: int) -> None:
         OsFiles().make_directory(self._directory)
-        for _ in range(_BATCH_FILES):
+        for _ in range(_BATCH_BYTES // size_bytes):
             fd, path = tempfile.mkstemp(dir=self._directory)
             self._unused[size_bytes].append(path)
             with open(fd, "wb", buffering=0) as file:
