@@ -40,7 +40,7 @@ from petcd.client.errors import ClientError, Unavailable
 from petcd.client.failures import Failure, failure_in
 from petcd.client.tls import TlsError
 from petcd.core.cluster import MemberInfo, format_id
-from petcd.core.cluster.join_rules import RETIRED, Applicant, is_meant_to_vote
+from petcd.core.cluster.join_rules import Applicant, is_meant_to_vote
 from petcd.core.cluster.quorum_check import voters_of
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.password_sources import read_password_file
@@ -324,7 +324,7 @@ def explain(error: ClientError) -> str:
             "user's certificate in --join-cert-file and --join-key-file. Without these flags, "
             "--initial-root-password-file or ETCD_ROOT_PASSWORD must have root's current password"
         )
-    if error.message.startswith(RETIRED):
+    if failure_in(error.message) is Failure.RETIRED:
         raise ConfigError(f"cannot join the cluster: {error.message}", is_permanent=True)
     if isinstance(error, errors.Unimplemented):
         raise ConfigError(_not_a_member(error.message))
