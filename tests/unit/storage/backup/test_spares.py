@@ -118,6 +118,7 @@ def test_a_segment_whose_sync_has_failed_is_discarded(tmp_path, monkeypatch) -> 
 
 
 def test_the_renames_are_durable_in_their_target_before_their_source(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(spares, "_BATCH_BYTES", 16 * 4096)  # The segments need a second batch.
     backup, synced = begin(tmp_path), []
     monkeypatch.setattr(spares, "sync_directory", synced.append)
     timeline = backup.segments(4, 40, size=2)[0].parent
