@@ -102,7 +102,8 @@ def secured(plain) -> Secured:
 
 def test_every_method_has_a_row_and_authenticates_the_caller(secured) -> None:
     methods = secured.member.server._resources.client_ports.listener.router.methods()
-    console = {rpc.path for rpc in CONSOLE.values()} - {*CONSOLE_OVER_GRPC}
+    over_grpc = {*CONSOLE_OVER_GRPC, CONSOLE["Logout"].path}
+    console = {rpc.path for rpc in CONSOLE.values()} - over_grpc
     assert {method.path for method in methods} == RPCS.keys() - console
     taking = TakeRequest(source_prefix=b"a", claim_prefix=b"b", lease=5)
     for method in methods:

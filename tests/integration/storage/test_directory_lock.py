@@ -22,6 +22,7 @@ from petcd.client.snapshot_file import SnapshotFile
 from petcd.server.config.settings import load_config
 from petcd.server.observability.log import Logger
 from petcd.server.observability.member_state import MemberState
+from petcd.server.offline.take_over import take_over_at_start
 from petcd.server.process.certificates import peer_tls_for
 from petcd.server.start.data_on_disk import DataOnDisk
 from petcd.storage.datadir import UNFINISHED, DataDir, new_member
@@ -68,7 +69,7 @@ def restore_backup(sources, *flags):
 
 def member(data, wal, *flags):
     config = load_config([f"--data-dir={data}", f"--wal-dir={wal}", *flags], {})
-    with closing(DataOnDisk(config, LOG)) as disk:
+    with closing(DataOnDisk(config, LOG, take_over_at_start)) as disk:
         try:
             if config.bootstrap_only:
                 asyncio.run(disk.bootstrap_only())

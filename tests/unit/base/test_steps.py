@@ -265,6 +265,12 @@ def deleting_in_a_txn(world: World) -> Iterator[object]:
     yield from world.store.txn_response_steps(result, world.store.pin(result.oldest_read))
 
 
+def deleting_single_keys_in_a_txn(world: World) -> Iterator[object]:
+    keys = (b"/%d" % number for number in range(2_000))
+    deletes = [RequestOp(request_delete_range=DeleteRangeRequest(key=key)) for key in keys]
+    return world.store.txn_steps(TxnRequest(success=deletes))
+
+
 def applying(name: str) -> Work:
     """Apply a large entry. The values of these entries are short, so one length is enough."""
 
@@ -516,6 +522,7 @@ WORK: dict[str, Work] = {
     "transaction that writes and reads": writing_and_reading_in_a_txn,
     "delete that shows what was there": deleting,
     "transaction that shows what it deletes": deleting_in_a_txn,
+    "transaction of single deletes": deleting_single_keys_in_a_txn,
     **{f"applying {name}": applying(name) for name in ENTRIES},
     "answer in JSON": writing_json,
     "watch": watching(),
