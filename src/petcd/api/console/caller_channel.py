@@ -8,7 +8,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Any, cast
 
-from petcd.api.json_gateway.calls import GatewayCall, UnaryGatewayCall
+from petcd.api.console.library_call import LibraryCall
+from petcd.api.json_gateway.calls import GatewayCall
 from petcd.client import errors as e
 from petcd.client.aio.calls import Calls
 from petcd.client.aio.channel import Channel
@@ -20,8 +21,7 @@ from petcd.client.endpoint import parse_endpoint
 from petcd.client.liveness import LongPoll
 from petcd.client.methods import Metadata
 from petcd.client.requests.view import View
-from petcd.transport.grpc_status import OK
-from petcd.transport.router import Method, Router
+from petcd.transport.router import Router
 
 TIMEOUT_S = 5.0
 
@@ -58,7 +58,7 @@ class _CallerChannel(Channel):
         if (method := self._router.find(path)) is None:
             raise e.Unimplemented(f"unknown method {path.decode()}")
         await asyncio.sleep(0)  # A handler can respond immediately, so let other clients run.
-        call = _LibraryCall(self._call, method)
+        call = LibraryCall(self._call, method)
         call.count_received(request)
         method.handler(call, request)
         try:
@@ -69,38 +69,6 @@ class _CallerChannel(Channel):
         finally:
             if call.response.cancelled():
                 call.cancel()
-
-
-class _LibraryCall(UnaryGatewayCall):
-    """One request of the library. It shares the connection and the headers of `outer`."""
-
-    __slots__ = ("response",)
-
-    def __init__(self, outer: GatewayCall, method: Method) -> None:
-        loop = asyncio.get_running_loop()
-        super().__init__(outer.engine, method, loop, outer)
-        self.response: asyncio.Future[bytes] = loop.create_future()
-
-    @property
-    def has_ended(self) -> bool:
-        return self.response.done()
-
-    def reply(self, body: bytes) -> None:
-        if not self.has_ended:
-            self.count_sent(1, len(body))
-            self.conclude(OK)
-            self.response.set_result(body)
-
-    def reply_parts(self, parts: list[bytes]) -> None:
-        self.reply(b"".join(parts))
-
-    def fail(self, code: int, message: str) -> None:
-        if not self.has_ended:
-            self.conclude(code, message)
-            self.response.set_exception(e.error_of(code, message))
-
-    def finish(self, code: int = OK, message: str = "") -> None:
-        self.fail(code, message)
 
 
 class _UnrenewedLeases(Leases):

@@ -51,6 +51,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "client/blocking": ("connection", "pool"),
     "cli/ctl/output": ("message_json",),
     "api": ("http",),
+    "api/console": ("library_call",),
     "api/interceptors": ("request_gate",),
     "api/json_gateway": (
         "base64", "calls", "endpoints", "event_streams", "method_calls", "reading", "responses",
