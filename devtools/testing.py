@@ -6,6 +6,7 @@
     slow         tests marked slow and fuzz tests, from the source
     etcd-3.7     the tests that compare with etcd, on the installed wheel, with etcd 3.7
     wheel        conformance, simulation and public-API tests on the installed wheel, with etcd 3.5
+    long         the longest of those tests, which the gate omits
     robustness   the tests that inject faults into processes, on the installed wheel
     seeded-bugs  the simulator's seeded bugs, in the background during all other phases
 
@@ -40,7 +41,7 @@ from devtools.output import DevError, say
 
 LINTED = ("src", "bench", "sim", "faults", "testkit", "examples", "tests", "dev", "devtools")
 FAST_PHASES = ("lint", "fast")
-WHEEL_PHASES = ("etcd-3.7", "wheel", "robustness")
+WHEEL_PHASES = ("etcd-3.7", "wheel", "long", "robustness")
 BACKGROUND_PHASE = "seeded-bugs"
 SLOW_PHASES = ("slow", *WHEEL_PHASES, BACKGROUND_PHASE)
 PHASE_FLAGS = {"--slow": SLOW_PHASES, "--all": FAST_PHASES + SLOW_PHASES, "--compiled": ("wheel",)}
@@ -50,8 +51,8 @@ USAGE = """\
 usage: ./dev test [--slow | --all | --compiled | --only=PHASES] [PATH ...] [PYTEST OPTIONS]
 
   (no flag)         lint, and the fast unit, integration, tooling and smoke tests
-  --slow            all other phases: slow, etcd-3.7, wheel, robustness and seeded-bugs; needs a
-                    C compiler, and uses Go, Node.js and Chromium
+  --slow            all other phases: slow, etcd-3.7, wheel, long, robustness and seeded-bugs;
+                    needs a C compiler, and uses Go, Node.js and Chromium
   --all             every phase
   --only=PHASES     these phases, separated by commas
   --extended        with phases: also their long variants
@@ -200,7 +201,7 @@ def run_phase(phase: str, request: Request, wheel_venv: Path) -> int:
     options = ["--installed-wheel"] if phase in WHEEL_PHASES else []
     if not request.paths:
         options.append(f"--phase={phase}")
-    if venv == VENV and "wheel" in request.phases:
+    if venv == VENV and {"wheel", "long"} <= {*request.phases}:
         options.append("--wheel-follows")
     code = run(pytest_command(request, venv, *options), pytest_environment(venv))
     return 1 if code == NO_TESTS_COLLECTED and not request.pytest_arguments else code

@@ -4,13 +4,19 @@ import re
 
 import pytest
 
+from sim.faults import FAULTS, STAGED_FAULTS
 from sim.raft.released_core import COMMIT
 from sim.suites import SUITES
 from tests.support.harness.released import commit_files
 from tests.support.harness.sim_runs import TIMEOUT_S, simulate
 
-# test_long_campaign.py runs the suite `cluster`.
-SHORT_SUITES = [name for name, suite in SUITES.items() if suite.ci and name != "cluster"]
+# The gate runs these suites, and the full tier all others.
+IN_GATE = ("raft", "apply", "store", "permissions", "failover", "recovery", "disks", "overload")
+CASES = [
+    pytest.param(name, marks=() if name in IN_GATE else pytest.mark.slow)
+    for name, suite in SUITES.items()
+    if suite.ci and name != "cluster"
+]
 # Patterns in a suite's totals which show that its runs had something to check.
 EVIDENCE = {
     "raft": (r"entries \d{4}", r"elections \d{3}", r"reads \d{4}", r"compacted logs \d\d"),
@@ -29,13 +35,28 @@ EVIDENCE = {
     "retention": (r"compactions [1-9]",),
     "bit-rot": ("running: detected",),
 }
+CLUSTER_EVIDENCE = (
+    r"\(([4-9]|\d\d+) per simulated second\)",
+    *(rf"{fault} [1-9]" for fault in FAULTS | STAGED_FAULTS),
+)
 
 
 @pytest.mark.timeout(TIMEOUT_S + 60)
-@pytest.mark.parametrize("suite", SHORT_SUITES)
+@pytest.mark.parametrize("suite", CASES)
 def test_simulation_runs_violate_no_invariant(suite: str) -> None:
     if suite == "raft-mixed":
         commit_files(COMMIT, "src")  # skips the test in a shallow clone
     totals, runs = simulate(suite, "--ci", niceness=0), SUITES[suite].ci
     for pattern in (rf"^runs +{len(runs)}$", r"^violations +0$", *EVIDENCE.get(suite, ())):
         assert re.search(pattern, totals, re.MULTILINE), totals
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(TIMEOUT_S + 60)
+def test_cluster_runs_violate_no_invariant() -> None:
+    # This test occupies a worker, so it has priority over the seeded bugs in the background.
+    totals, runs = simulate("cluster", "--ci", niceness=5), SUITES["cluster"].ci
+    for pattern in (rf"^runs +{len(runs)}$", r"^violations +0$", *CLUSTER_EVIDENCE):
+        assert re.search(pattern, totals, re.MULTILINE), totals
+    hours = re.search(r"^simulated +([\d.]+) h$", totals, re.MULTILINE)
+    assert hours and float(hours[1]) > sum(run.duration_s for run in runs) / 3600, totals

@@ -14,8 +14,6 @@ from petcd.server.process import cgroups
 from petcd.tools.compiling import extensions
 from petcd.tools.compiling.hot_modules import HOT
 
-pytestmark = pytest.mark.slow
-
 
 def test_no_plain_class_derives_from_a_compiled_one() -> None:
     """A compiled petcd could not make its objects, and says so only when it tries."""
@@ -34,6 +32,7 @@ def test_no_plain_class_derives_from_a_compiled_one() -> None:
     assert not found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("quota", "compilers"), [("50000", 1), ("250000", 3), ("max", 8)])
 def test_the_number_of_compilers_follows_the_cpu_limit(quota, compilers, tmp_path, monkeypatch):
     (tmp_path / "own").write_text("0::/\n")

@@ -171,8 +171,8 @@ def test_docs_installs_its_group_and_runs_mkdocs(
     [
         ("", "lint fast"),
         ("-k docs -x", "lint fast"),
-        ("--slow", "build slow etcd-3.7 wheel robustness seeded-bugs"),
-        ("-x --all", "lint fast build slow etcd-3.7 wheel robustness seeded-bugs"),
+        ("--slow", "build slow etcd-3.7 wheel long robustness seeded-bugs"),
+        ("-x --all", "lint fast build slow etcd-3.7 wheel long robustness seeded-bugs"),
         ("--only=wheel,slow", "build slow wheel"),
         ("--only=seeded-bugs", "seeded-bugs"),
         ("--compiled", "build wheel"),

@@ -37,7 +37,7 @@ def pytest_output(*arguments: str, **variables: str) -> str:
         ("simulation/test_seeded_bugs.py", "seeded-bugs"),
         ("robustness/test_new.py", "robustness"),
         ("robustness/test_kill.py", "wheel"),
-        ("conformance/test_bench.py", "robustness etcd-3.7"),
+        ("conformance/test_bench.py", "long etcd-3.7"),
         ("new_directory/test_new.py", "wheel"),
         ("conformance/test_new.py", "wheel etcd-3.7"),
     ],
@@ -49,6 +49,7 @@ def test_the_directory_decides_the_phases_of_a_new_file(path: str, phases: str) 
 def test_a_long_unit_test_moves_to_the_slow_tier() -> None:
     assert tiers.phases_of("unit/mvcc/test_new.py", {"slow"}) == {"slow"}
     assert tiers.may_run("unit/mvcc/test_new.py", "slow")
+    assert tiers.phases_of("unit/cli/test_new.py", {"slow"}) == {"slow", "long"}
 
 
 def test_a_file_marker_chooses_the_phase_without_an_import() -> None:
@@ -60,7 +61,7 @@ def test_a_file_marker_chooses_the_phase_without_an_import() -> None:
 def test_a_phase_omits_only_files_that_the_wheel_phase_runs_completely() -> None:
     left = {path for path in FILES if tiers.is_left_to_wheel(path, "fast")}
     assert "unit/cli/test_etcdctl.py" in left and "smoke/test_apis.py" not in left
-    assert all("wheel" in tiers.phases_of(path, {"slow"}) for path in left)
+    assert all("long" in tiers.phases_of(path, {"slow"}) for path in left)
     assert not any(tiers.is_left_to_wheel(path, "wheel") for path in FILES)
 
 

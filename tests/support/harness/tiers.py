@@ -10,8 +10,9 @@
 In the first row, a test that is marked `slow` or uses Hypothesis moves from `fast` to `slow`, and a
 file with `pytestmark = pytest.mark.wheel_only` runs only in `wheel`.
 
-The phase `robustness` runs robustness/, except test_kill.py, and TOO_LONG_FOR_WHEEL. The phase
-`seeded-bugs` runs only simulation/test_seeded_bugs.py. `.ci/run` assigns the phases to tiers.
+A slow test also moves from `wheel` to `long`, and so do the files in TOO_LONG_FOR_WHEEL.
+The phase `robustness` runs robustness/, except test_kill.py. The phase `seeded-bugs` runs only
+simulation/test_seeded_bugs.py. `.ci/run` assigns the phases to tiers.
 `fast`, `slow` and `seeded-bugs` run from the source. The other phases run on the installed
 compiled wheel, where tests cannot patch or subclass what a compiled module defines.
 """
@@ -19,8 +20,8 @@ compiled wheel, where tests cannot patch or subclass what a compiled module defi
 import re
 from collections.abc import Set
 
-PHASES = ("fast", "slow", "wheel", "etcd-3.7", "robustness", "seeded-bugs")
-FAST, SLOW, WHEEL, ETCD_3_7, ROBUSTNESS, SEEDED_BUGS = PHASES
+PHASES = ("fast", "slow", "wheel", "long", "etcd-3.7", "robustness", "seeded-bugs")
+FAST, SLOW, WHEEL, LONG, ETCD_3_7, ROBUSTNESS, SEEDED_BUGS = PHASES
 
 # The packages that users call directly. Their unit and integration tests also run on the wheel.
 PUBLIC_PACKAGES = (
@@ -33,9 +34,8 @@ PUBLIC_PACKAGES = (
     "tools/dns_server/",
 )
 
-# These files run in `robustness` instead of `wheel`, to keep the gate short.
+# These files run in `long` instead of `wheel`, to keep the gate short.
 TOO_LONG_FOR_WHEEL = (
-    "simulation/test_long_campaign.py",
     "conformance/test_bench.py",
     "conformance/test_console_deployments.py",
     "conformance/test_doctor_conditions.py",
@@ -45,7 +45,6 @@ TOO_LONG_FOR_WHEEL = (
 # These files start first, so that no long file is left over at the end of a phase. The simulation
 # leads because it runs at low priority and uses the CPU time that the other tests leave.
 LONG_FIRST = (
-    "simulation/test_long_campaign.py",
     "simulation/test_campaign.py",
     "integration/server/test_step_bounds.py",  # also counts objects faster in a small heap
     "tooling/sim/test_cluster_runs.py",
@@ -110,11 +109,11 @@ def phases_of(path: str, markers: Set[str] = frozenset()) -> set[str]:
         return {SEEDED_BUGS}
     if kind == "robustness" and rest != "test_kill.py":
         return {ROBUSTNESS}
+    on_wheel = LONG if "slow" in markers or path in TOO_LONG_FOR_WHEEL else WHEEL
     if kind in ("unit", "integration", "tooling") and "wheel_only" not in markers:
         from_source = SLOW if "slow" in markers else FAST
-        return {from_source, WHEEL} if rest.startswith(PUBLIC_PACKAGES) else {from_source}
-    on_wheel = ROBUSTNESS if path in TOO_LONG_FOR_WHEEL else WHEEL
-    by_kind = {"smoke": {FAST, WHEEL}, "fuzz": {SLOW}, "conformance": {on_wheel, ETCD_3_7}}
+        return {from_source, on_wheel} if rest.startswith(PUBLIC_PACKAGES) else {from_source}
+    by_kind = {"smoke": {FAST, on_wheel}, "fuzz": {SLOW}, "conformance": {on_wheel, ETCD_3_7}}
     return by_kind.get(kind, {on_wheel})
 
 
@@ -135,7 +134,7 @@ def may_run(path: str, phase: str, markers: Set[str] = frozenset()) -> bool:
 
 
 def is_left_to_wheel(path: str, phase: str) -> bool:
-    """Returns whether `phase` can omit the file `path`, if the `wheel` phase runs later.
+    """Returns whether `phase` can omit the file `path`, if `wheel` and `long` run later.
 
     The smoke and client tests run on both builds, because they test compiled modules directly.
     """
