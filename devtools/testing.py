@@ -5,8 +5,8 @@
     build        the compiled wheel and the current etcd releases
     slow         tests marked slow and fuzz tests, from the source
     etcd-3.7     the tests that compare with etcd, on the installed wheel, with etcd 3.7
-    wheel        conformance, simulation and public-API tests on the installed wheel, with etcd 3.5
-    long         the longest of those tests, which the gate omits
+    wheel        conformance, smoke and simulation tests on the installed wheel, with etcd 3.5
+    long         the longest of those tests, and the fast tests of the public packages, on the wheel
     robustness   the tests that inject faults into processes, on the installed wheel
     seeded-bugs  the simulator's seeded bugs, in the background during all other phases
 
@@ -118,7 +118,7 @@ def parallel_options(request: Request) -> list[str]:
     There are more workers than cores because many tests mostly wait. The tests of a file stay on
     one worker because they share servers.
     """
-    workers = (os.cpu_count() or 1) + 2
+    workers = (os.cpu_count() or 1) + 3
     files = {path.partition("::")[0] for path in request.paths}
     if files and all(name.endswith(".py") for name in files):
         workers = min(workers, len(files))

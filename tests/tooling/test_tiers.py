@@ -28,8 +28,8 @@ def pytest_output(*arguments: str, **variables: str) -> str:
     ("path", "phases"),
     [
         ("unit/new_package/test_new.py", "fast"),
-        ("unit/client/test_new.py", "fast wheel"),
-        ("integration/cli/test_new.py", "fast wheel"),
+        ("unit/client/test_new.py", "fast long"),
+        ("integration/cli/test_new.py", "fast long"),
         ("integration/server/test_new.py", "fast"),
         ("tooling/test_new.py", "fast"),
         ("smoke/test_new.py", "fast wheel"),

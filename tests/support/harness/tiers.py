@@ -1,10 +1,10 @@
 """Which phases of `./dev test` run a test. All paths are relative to `tests/`.
 
-    directory                        fast    slow    wheel                 etcd-3.7
-    unit/, integration/, tooling/    all             PUBLIC_PACKAGES
+    directory                        fast    slow    wheel    long               etcd-3.7
+    unit/, integration/, tooling/    all                      PUBLIC_PACKAGES
     smoke/                           all             all
     fuzz/                                    all
-    conformance/                                     all                   marked `real_etcd`
+    conformance/                                     all                         marked `real_etcd`
     all others                                       all
 
 In the first row, a test that is marked `slow` or uses Hypothesis moves from `fast` to `slow`, and a
@@ -36,10 +36,20 @@ PUBLIC_PACKAGES = (
 
 # These files run in `long` instead of `wheel`, to keep the gate short.
 TOO_LONG_FOR_WHEEL = (
+    "conformance/test_backup_run.py",
     "conformance/test_bench.py",
+    "conformance/test_bench_recipes.py",
+    "conformance/test_competing_workers.py",
+    "conformance/test_console_certificates.py",
     "conformance/test_console_deployments.py",
+    "conformance/test_console_editor.py",
+    "conformance/test_console_overview.py",
+    "conformance/test_discovery.py",
     "conformance/test_doctor_conditions.py",
+    "conformance/test_etcd3_differential.py",
+    "conformance/test_python_clients.py",
     "conformance/test_runbooks.py",
+    "conformance/test_v2_etcdctl.py",
 )
 
 # These files start first, so that no long file is left over at the end of a phase. The simulation
@@ -109,10 +119,10 @@ def phases_of(path: str, markers: Set[str] = frozenset()) -> set[str]:
         return {SEEDED_BUGS}
     if kind == "robustness" and rest != "test_kill.py":
         return {ROBUSTNESS}
-    on_wheel = LONG if "slow" in markers or path in TOO_LONG_FOR_WHEEL else WHEEL
     if kind in ("unit", "integration", "tooling") and "wheel_only" not in markers:
         from_source = SLOW if "slow" in markers else FAST
-        return {from_source, on_wheel} if rest.startswith(PUBLIC_PACKAGES) else {from_source}
+        return {from_source, LONG} if rest.startswith(PUBLIC_PACKAGES) else {from_source}
+    on_wheel = LONG if "slow" in markers or path in TOO_LONG_FOR_WHEEL else WHEEL
     by_kind = {"smoke": {FAST, on_wheel}, "fuzz": {SLOW}, "conformance": {on_wheel, ETCD_3_7}}
     return by_kind.get(kind, {on_wheel})
 
@@ -139,7 +149,7 @@ def is_left_to_wheel(path: str, phase: str) -> bool:
     The smoke and client tests run on both builds, because they test compiled modules directly.
     """
     needs_both = path.startswith(("smoke/", "unit/client/", "integration/client/"))
-    return phase in (FAST, SLOW) and WHEEL in phases_of(path) and not needs_both
+    return phase in (FAST, SLOW) and bool({WHEEL, LONG} & phases_of(path)) and not needs_both
 
 
 def start_order(path: str) -> int:

@@ -3,7 +3,7 @@
     build with counters  -->  run `training`  -->  build again, with the recorded profile
 
 Both builds use -O2 and the same paths, because the compiler finds a function's counts by the name
-of its object file and the shape of its optimized code. Together they take about four times as long
+of its object file and the shape of its optimized code. Together they take about three times as long
 as the default build.
 """
 
