@@ -39,7 +39,7 @@ class GroupList:
     def __init__(self, context: RecipeContext[Any], log: MessageLog) -> None:
         self._context = context
         self._log = log
-        self.prefix = log.name + GROUPS
+        self.prefix = f"{log.name}{GROUPS}"
 
     def read(self, until: float | None) -> Groups:
         """Read the groups' positions. Raises ClientError."""
