@@ -1,19 +1,23 @@
 """The call that `caller_channel` passes to a handler. It is compiled, because its base class is."""
 
 import asyncio
+from typing import Any
 
-from petcd.api.json_gateway.calls import GatewayCall, UnaryGatewayCall
+from petcd.api.json_gateway.calls import UnaryGatewayCall
 from petcd.client.errors import error_of
 from petcd.transport.grpc_status import OK
 from petcd.transport.router import Method
 
 
 class LibraryCall(UnaryGatewayCall):
-    """One request of the library. It shares the connection and the headers of `outer`."""
+    """One request of the library. It shares the connection and the headers of `outer`.
+
+    `outer` is a gateway call, or an interceptor's wrapper of one.
+    """
 
     __slots__ = ("response",)
 
-    def __init__(self, outer: GatewayCall, method: Method) -> None:
+    def __init__(self, outer: Any, method: Method) -> None:
         loop = asyncio.get_running_loop()
         super().__init__(outer.engine, method, loop, outer)
         self.response: asyncio.Future[bytes] = loop.create_future()

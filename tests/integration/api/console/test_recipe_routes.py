@@ -12,6 +12,7 @@ import petcd
 from petcd.client.aio.recipes.inventory import Inventory
 from tests.support.tools.console_sessions import add_dead_job, petcd_console, post
 
+pytestmark = pytest.mark.wheel_only  # the routes pass plain objects to compiled handlers
 Client = petcd.Client[str]
 
 
