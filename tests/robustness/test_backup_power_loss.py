@@ -5,7 +5,9 @@ import fcntl
 import os
 import struct
 import subprocess
+import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from pathlib import Path
 
@@ -41,8 +43,21 @@ def cut_power(disk: Path, member: Server) -> None:
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("kind", ["ext4", "xfs"])
 def test_no_finished_segment_is_lost(tmp_path: Path, kind: str) -> None:
+    with ThreadPoolExecutor(1) as thread:
+        thread.submit(survive_power_cuts, tmp_path, kind).result()
+
+
+def survive_power_cuts(tmp_path: Path, kind: str) -> None:
+    """Gives the calling thread its own mounts.
+
+    A namespace that another test creates would otherwise copy the disk's mount, and keep the file
+    system shut down after `umount`.
+    """
     with ExitStack() as stack:
         try:
+            if sys.platform == "linux" and os.geteuid() == 0:  # otherwise `small_disk` fails
+                os.unshare(os.CLONE_NEWNS)
+                subprocess.run(["mount", "--make-rprivate", "/"], check=True)
             disk = stack.enter_context(small_disk(tmp_path / "disk", 2 << 30, kind))
         except CannotMount as error:
             pytest.skip(str(error))
