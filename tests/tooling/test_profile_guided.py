@@ -47,6 +47,7 @@ class TestBuilds:
             build_program(tmp_path, "cc")
 
 
+@pytest.mark.timeout(960)
 def test_the_training_runs() -> None:
     done = subprocess.run(profile_guided.TRAINING, capture_output=True, text=True, timeout=900)
     assert done.returncode == 0, done.stderr

@@ -1,12 +1,13 @@
 """What a member reports to `petcd doctor` about its data, its settings and its backup."""
 
 import json
+import ssl
 import subprocess
 import sys
 from base64 import b64decode
 from contextlib import closing, suppress
 from pathlib import Path
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
 
 import pytest
 
@@ -89,14 +90,18 @@ def test_a_backup_directory_may_be_empty_only_until_the_first_backup(tmp_path, o
 
 @pytest.mark.slow
 def test_an_empty_production_member_hides_its_settings_from_anonymous_callers(tmp_path):
-    url = f"http://127.0.0.1:{free_port()}"
-    words = [f"--member=m1=127.0.0.1:{free_port()}", f"--backup-dir={tmp_path}/backup"]
-    words += [f"--set=listen-metrics-urls={url}"]
+    address = f"127.0.0.1:{free_port()}"
+    words = [f"--member=m1={address}", f"--backup-dir={tmp_path}/backup"]
+    words += [f"--set=listen-metrics-urls=http://127.0.0.1:{free_port()}"]
     words += [f"--set=listen-peer-urls=https://127.0.0.1:{free_port()}"]
     assert run_init([f"{tmp_path}/tls", *words]) == 0
+    tls = ssl.create_default_context(cafile=tmp_path / "tls/ca.pem")
+    tls.load_cert_chain(tmp_path / "tls/clients/root.pem")
 
     def facts_while_joining():
-        with suppress(OSError), urlopen(f"{url}/petcd/state?facts", timeout=30) as response:
+        # Through a proxy, the certificate names no user.
+        url = Request(f"https://{address}/petcd/state?facts", headers={"Via": "1.1 proxy"})
+        with suppress(OSError), urlopen(url, timeout=30, context=tls) as response:
             facts = b64decode(json.load(response)["facts"])
             return MemberFacts.decode(facts).state.phase == "joining" and facts
 

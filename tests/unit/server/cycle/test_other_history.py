@@ -29,6 +29,11 @@ def rows(node):
     return list(node.engine.opened.backend.scan(KEY, b"", None))
 
 
+def image_of(node):
+    """Copies a member's WAL and database. The WAL's reserve has a lock, and no data."""
+    return copy.deepcopy((node.wal, node.store), {id(node.wal.reserve): node.wal.reserve})
+
+
 # The writes in each term after the image. Both histories use the same terms.
 HISTORIES = ((3,), (0, 3), (0, 20), (0, 3, 20), (3, 0, 0, 0))
 
@@ -42,7 +47,7 @@ def test_only_the_minority_stops_and_no_member_changes_its_data(
     cluster = in_memory_cluster(*"abc", snapshot_count=snapshot_count, snapshot_catchup_entries=2)
     cluster.run_until(cluster.leader)
     write(cluster, b"shared", 3)
-    images = {name: copy.deepcopy((cluster[name].wal, cluster[name].store)) for name in "bc"}
+    images = {name: image_of(cluster[name]) for name in "bc"}
     for term, count in enumerate(first):
         restart(cluster, "abc" if term else "")
         write(cluster, b"first", count)
@@ -70,7 +75,7 @@ def test_the_minority_stops_without_pre_vote_and_does_not_depose_the_leader(in_m
     cluster = in_memory_cluster(*"abc", pre_vote=False)
     cluster.run_until(cluster.leader)
     write(cluster, b"shared", 1)
-    images = {name: copy.deepcopy((cluster[name].wal, cluster[name].store)) for name in "bc"}
+    images = {name: image_of(cluster[name]) for name in "bc"}
     write(cluster, b"first", 3)
     for name in "abc":
         cluster.stop(name)
@@ -88,7 +93,7 @@ def test_a_follower_that_acknowledges_more_than_the_probe_covered_is_compared(in
     cluster = in_memory_cluster(*"abc", snapshot_count=10)
     cluster.run_until(cluster.leader)
     write(cluster, b"shared", 3)
-    images = {name: copy.deepcopy((cluster[name].wal, cluster[name].store)) for name in "bc"}
+    images = {name: image_of(cluster[name]) for name in "bc"}
     restart(cluster, "abc")
     write(cluster, b"first", 30)
     for name in "abc":
