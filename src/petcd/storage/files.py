@@ -25,6 +25,7 @@ from petcd.base.file_systems import sync_directory as sync_directory
 from petcd.base.file_systems import sync_file
 from petcd.base.output_file import OutputFile
 from petcd.storage.anchors import Held, confirm
+from petcd.storage.holes import overwrite_in_place
 from petcd.storage.ownership import copy_access
 
 FILE_MODE: Final = 0o600
@@ -147,9 +148,11 @@ class OsFiles:
     __slots__ = ()
 
     def create(self, path: str) -> OsFile:
-        """Create or truncate a file, with mode 0600."""
+        """Create or truncate a file, with mode 0600. Overwriting its bytes will need no space."""
         flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
-        return OsFile(path, os.open(confirm(path), flags, FILE_MODE))
+        fd = os.open(confirm(path), flags, FILE_MODE)
+        overwrite_in_place(fd)
+        return OsFile(path, fd)
 
     def open(self, path: str) -> OsFile:
         """Open an existing file for reading and writing."""

@@ -65,8 +65,8 @@ def probe(fd: int, size_bytes: int) -> None:
 def overwrite_in_place(fd: int) -> None:
     """Turn off copy-on-write for an empty file on btrfs, so that overwriting it needs no space.
 
-    A database's free pages could not replace its reserve otherwise. The file loses the checksums of
-    btrfs, but the rows have their own.
+    Otherwise, a database's free pages could not replace its reserve, and the zeros in a WAL segment
+    would hold no space. The file loses the checksums of btrfs, but rows and records have their own.
     """
     with suppress(OSError):  # Other file systems have no such flag.
         (flags,) = struct.unpack("I4x", fcntl.ioctl(fd, _GET_FLAGS, bytes(8)))

@@ -14,6 +14,7 @@ from petcd.storage import holes
 from petcd.storage.backend import KEY
 from petcd.storage.disk_space import DiskSpace
 from petcd.storage.errors import DiskFull, StorageFailed
+from petcd.storage.files import OsFiles
 from petcd.storage.lmdb import full_disk
 from petcd.storage.lmdb.backend import LmdbBackend
 from petcd.storage.lmdb.database_file import write_database
@@ -224,3 +225,15 @@ def test_free_pages_are_reused_on_a_copy_on_write_disk_without_a_free_block(disk
         put_rows(backend, 2, 1000)
         backend.commit()
         assert len(list(backend.scan(KEY, b"", None))) == 1002
+
+
+@pytest.mark.parametrize("disk", ["btrfs"], indirect=True)
+def test_the_zeros_of_a_wal_segment_hold_their_space_on_a_copy_on_write_disk(disk):
+    with closing(OsFiles().create(str(disk / "segment"))) as file:
+        file.write(0, bytes(MIB))
+        file.sync()
+        for offset in range(0, MIB, MIB // 8):
+            fill(disk)  # also takes what the last sync has freed
+            file.write(offset, b"entry" * 20_000)
+            file.sync()
+    assert (disk / "segment").read_bytes().count(b"entry") == 8 * 20_000
