@@ -94,6 +94,7 @@ def grant(server: petcd.Server, **prefixes: str) -> None:
 # -- locks, queues, services and leases ------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_locks_are_complete_and_right_with_more_than_200_leases(
     page: Browser, petcd_server: petcd.Server, petcd_client: petcd.Client[str]
 ) -> None:
@@ -230,6 +231,7 @@ def test_changes_during_a_pause_and_a_large_deletion_are_listed(
     assert not texts(page, ".changes .gap")
 
 
+@pytest.mark.slow
 def test_every_gap_in_the_changes_is_marked(
     page: Browser, petcd_server: petcd.Server, petcd_client: petcd.Client[str]
 ) -> None:
