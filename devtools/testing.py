@@ -118,7 +118,7 @@ def parallel_options(request: Request) -> list[str]:
     There are more workers than cores because many tests mostly wait. The tests of a file stay on
     one worker because they share servers.
     """
-    workers = (os.cpu_count() or 1) + 3
+    workers = (os.cpu_count() or 1) + 2
     files = {path.partition("::")[0] for path in request.paths}
     if files and all(name.endswith(".py") for name in files):
         workers = min(workers, len(files))

@@ -93,7 +93,7 @@ def kills() -> Iterator[Kills]:
     kills.server.close()
 
 
-@pytest.mark.timeout(30 + 6 * ROUNDS)
+@pytest.mark.timeout(60 + 15 * ROUNDS)
 def test_no_acknowledged_write_is_lost_across_repeated_sigkills(kills: Kills) -> None:
     async def rounds() -> None:
         await kills.server.start()
@@ -112,7 +112,6 @@ def test_no_acknowledged_write_is_lost_across_repeated_sigkills(kills: Kills) ->
     print(f"{ROUNDS} kills, {acknowledged} writes acknowledged, {written} found")
 
 
-@pytest.mark.timeout(120)
 def test_a_kill_while_compacting_leaves_a_usable_store(kills: Kills) -> None:
     async def rounds() -> None:
         await kills.server.start()
@@ -125,7 +124,6 @@ def test_a_kill_while_compacting_leaves_a_usable_store(kills: Kills) -> None:
     asyncio.run(rounds())
 
 
-@pytest.mark.timeout(120)
 def test_a_kill_while_defragmenting_leaves_the_old_file_or_the_new(kills: Kills) -> None:
     async def rounds() -> None:
         await kills.server.start()

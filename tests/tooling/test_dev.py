@@ -188,9 +188,9 @@ def test_flags_choose_the_phases_and_a_path_overrides_the_tiers(line: str, phase
 @pytest.mark.parametrize(
     ("line", "workers"),
     [
-        ("", 5),
-        ("-k compact", 5),
-        ("tests/unit/core/mvcc -x", 5),
+        ("", 4),
+        ("-k compact", 4),
+        ("tests/unit/core/mvcc -x", 4),
         ("tests/a.py tests/b.py", 2),
         ("tests/a.py", 0),
         ("tests/a.py::one tests/a.py::two", 0),

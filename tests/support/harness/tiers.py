@@ -49,6 +49,7 @@ TOO_LONG_FOR_WHEEL = (
     "conformance/test_etcd3_differential.py",
     "conformance/test_python_clients.py",
     "conformance/test_runbooks.py",
+    "conformance/test_turning_security_on.py",
     "conformance/test_v2_etcdctl.py",
 )
 
