@@ -32,6 +32,7 @@ LOCAL: Attributes = {
     "AlarmStore": "changes",
     "AuthorRuns": "_recorded _who",
     "AuthStore": "revocations tokens",
+    "Logouts": "_tokens",
     "KeySpace": "counts watchers retained step_work",
     "Lessor": "granted_total revoked_total renewed_total ttl_counts ttl_sum_s unfinished _renewals"
     " _epoch _promoted_s _start_s _checkpoint_interval_s",

@@ -2,10 +2,9 @@
 
 The logout is a login entry without a user name, with the token in its password field. No user has
 an empty name, so etcd and petcd 0.7.0 apply the entry as a failed login, which changes nothing.
-Tokens are only in memory, so the stored state stays equal on all members. Those older members keep
-the token until it expires. etcd logs a failed login with its `simple_token`, but not its password.
-
-A member that receives a snapshot instead of the entry also keeps the token until it expires.
+Those older members keep the token until it expires. etcd logs a failed login with its
+`simple_token`, but not its password. `petcd.core.auth.logouts` covers a member that receives a
+snapshot instead of the entry.
 """
 
 from petcd.api.service_host import Host

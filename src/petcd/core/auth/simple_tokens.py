@@ -122,6 +122,10 @@ class SimpleTokens:
         self._revoked.update(held)
         return bool(held)
 
+    def known(self) -> list[str]:
+        """Return the stored tokens, and those of open streams."""
+        return [*self._tokens, *self._streams]
+
     def is_revoked(self, token: str) -> bool:
         """Return whether the user of an open stream's token has logged out."""
         return token in self._revoked

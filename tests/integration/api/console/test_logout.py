@@ -8,6 +8,7 @@ import pytest
 
 import petcd
 from petcd.core.auth.simple_tokens import etcd_form
+from testkit.polling import wait_until
 from tests.support.tools.console_sessions import is_valid, post
 
 pytestmark = pytest.mark.petcd(users={"root": "r"})
@@ -39,3 +40,21 @@ def test_a_login_without_a_name_logs_nobody_out(petcd_server: petcd.Server) -> N
     token = log_in(petcd_server)
     assert post(petcd_server.endpoint, "/v3/auth/authenticate", {"password": token})[0] == 400
     assert is_valid(petcd_server.endpoint, token)
+
+
+def test_a_member_that_catches_up_from_a_snapshot_drops_only_that_token(caplog) -> None:
+    caplog.set_level("INFO", "petcd")
+    settings = {"snapshot_count": 10, "snapshot_catchup_entries": 5}
+    with petcd.Server(members=3, users={"root": "r"}, **settings) as server:
+        urls, leader = dict(zip(server.members, server.endpoints, strict=True)), server.leader()
+        away = next(name for name in urls if name != leader)
+        token, other = log_in(server), log_in(server)
+        assert is_valid(urls[away], token) and is_valid(urls[away], other)
+        server.partition(away)
+        assert post(urls[leader], "/console/api/logout", token=token)[0] == 200
+        with petcd.Client(urls[leader], user="root", password="r") as client:
+            for number in range(30):
+                client.put("key", str(number))
+        server.heal()
+        wait_until(lambda: f"{away}: installed a snapshot" in caplog.text)
+        assert is_valid(urls[away], other) and not is_valid(urls[away], token)

@@ -7,6 +7,7 @@ import pytest
 
 from petcd.core.auth import AuthStore
 from petcd.core.auth import errors as e
+from petcd.core.auth.simple_tokens import etcd_form
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.auth import (
     AuthRoleGrantPermissionRequest,
@@ -160,6 +161,32 @@ def test_a_snapshot_replaces_cached_permissions_and_password_hashes(store: AuthS
     leader.change_password(AuthUserChangePasswordRequest(name="ann", password="new"))
     store.load()
     assert cached() == (False, False, b"new")
+
+
+@pytest.mark.parametrize("form", [str, etcd_form])
+def test_a_snapshot_applies_the_logouts_that_a_member_has_missed(store: AuthStore, form) -> None:
+    store.enable()
+    ended, other = (store.log_in("ann", text, 5 + n, 0.0).token for n, text in enumerate("ab"))
+    store.tokens.hold(ended, 0.0)
+    AuthStore(store._backend, str.encode).log_out(form(ended))
+    store.load()
+    assert store.tokens.user_of(ended, 0.0) is None and store.tokens.is_revoked(ended)
+    assert store.tokens.user_of(other, 0.0) == "ann"
+
+
+@pytest.mark.parametrize(("missed", "user"), [(2, "ann"), (3, None), (4, None)])
+def test_a_member_drops_all_tokens_if_it_may_have_missed_unlisted_logouts(
+    store: AuthStore, monkeypatch: pytest.MonkeyPatch, missed: int, user: str | None
+) -> None:
+    monkeypatch.setattr("petcd.core.auth.logouts.LOGOUTS_MAX", 3)
+    store.enable()
+    token = store.log_in("ann", "abc", 1, 0.0).token
+    store.log_out("known.2")
+    leader = AuthStore(store._backend, str.encode)
+    for number in range(missed):
+        leader.log_out(f"missed{number}.3")
+    store.load()
+    assert store.tokens.user_of(token, 0.0) == user
 
 
 def test_tokens_survive_a_snapshot_unless_it_changes_users(store: AuthStore) -> None:
