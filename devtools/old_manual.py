@@ -34,6 +34,15 @@ CHANGES = (
         "ETCDCTL_API=2 etcdctl -u root:PASSWORD role revoke guest --path '/*' --rw\n",
         "",
     ),
+    *(
+        Change(
+            "a test helper imports an internal module that has moved",
+            path,
+            "petcd.server.start.revision_bump",
+            "petcd.server.offline.revision_bump",
+        )
+        for path in ("tests/support/members/aged_server.py", "sim/rare_values.py")
+    ),
 )
 
 TESTS = (

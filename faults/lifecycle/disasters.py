@@ -77,7 +77,7 @@ def lose_all_machines_and_addresses(site: Site) -> None:
     dead = [site.members.pop(name) for name in lost]
     describe, copy, recover = admin.commands(_BACKUP, names, limit=_COMMANDS_MAX)
     site.run(site.operator, describe)
-    admin.expect_refusal(site, recover, "no host has data or a backup")
+    admin.expect_refusal(site, recover, "no member's host has data, or a backup in")
     site.run(site.operator, copy)
     admin.recover(site, recover)
     site.cluster.start_load("app", LOAD_INTERVAL_S)

@@ -75,7 +75,7 @@ def move_to_another_address(site: Site) -> None:
     [name] = site.pick()
     dead = site.members.pop(name)
     dead.power_off()
-    [describe] = re.findall(r"`(petcd init .*?)`", manual.section("Replace a host"))
+    [describe] = re.findall(r"`(petcd init --retire .*?)`", manual.section("Replace a host"))
     names = {"m4=10.0.0.4": operations.new_member(site, new), "--retire m3": f"--retire {name}"}
     site.run(site.operator, substituted(describe, names))
     admin.follow(site, "Replace a host", limit=1)

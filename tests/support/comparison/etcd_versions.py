@@ -46,6 +46,7 @@ NO_RESTORE = "3.6 removed `etcdctl snapshot restore`; " + MIGRATION
 NEWER_ETCD_DIFFERS = {
     "test_config_render.py::test_files_are_the_same_from_etcd_and_petcd_and_follow_"
     "their_keys[2]": NO_V2,
+    "test_config_render.py::test_the_backend_etcd_reads_v3": NO_V2,
     "test_discovery.py::test_etcd_and_petcd_members": "3.7 removed v2 discovery; " + NO_V2,
     "test_discovery.py::test_three_members_find_each_other_and_the_fourth_becomes_a_proxy"
     "[etcd-v2_token]": NO_V2,
