@@ -1,7 +1,8 @@
 """Lost hosts that boot again during or after a recovery, with writers on both sides.
 
 The admin does only what `petcd apply` prints. The verdict then finds any write that either side has
-acknowledged, and that the command has neither kept nor named.
+acknowledged, and that the command has neither kept nor named. If the new cluster has served a
+write, the old members exit instead, as soon as they reach it.
 """
 
 import re
@@ -12,11 +13,13 @@ from faults.lifecycle.rollout import Rollout
 from faults.lifecycle.site import Site, Step
 from testkit.hosts.host import Host
 from testkit.hosts.production import LOAD_PREFIX
+from testkit.polling import wait_until
 
 BEFORE_START, AFTERWARDS, ANYWHERE = "start the new cluster", "afterwards", "anywhere"
 _STEPS_MAX = 10
 """A recovery prints fewer steps, so some draws mean that the hosts return after it."""
 _OLD_WRITES = 3
+_HAS_EXITED = "journalctl -b -u etcd | grep -q 'has replaced this member'"
 
 
 def lost_hosts_return(moment: str) -> Step:
@@ -32,8 +35,9 @@ def lost_hosts_return(moment: str) -> Step:
         describe, recover = admin.commands("Recover from a lost quorum", words)
         site.run(site.operator, describe)
         is_complete = _recover_until_return(site, recover, lost, moment)
-        _write_to_old_cluster(site, lost)
-        if not _continue(site, admin.APPLY if is_complete else recover, lost):
+        writes = _write_to_old_cluster(site, lost)
+        assert writes < _OLD_WRITES or moment != AFTERWARDS, "the old members keep serving"
+        if not _continue(site, admin.APPLY if is_complete else recover, lost, writes):
             site.cluster.members = before
             admin.apply(site)
             return
@@ -74,19 +78,30 @@ def _recover_until_return(site: Site, command: str, lost: dict[str, Host], momen
     return "the cluster accepts writes" in rollout.output
 
 
-def _write_to_old_cluster(site: Site, lost: dict[str, Host]) -> None:
+def _write_to_old_cluster(site: Site, lost: dict[str, Host]) -> int:
+    """Returns the number of acknowledged writes, which is smaller if an old member exits."""
     urls = ",".join(f"https://{host.address}:2379" for host in lost.values())
-    for _ in range(_OLD_WRITES):
+    acknowledged: list[str] = []
+
+    def is_done() -> bool:
         key = f"{LOAD_PREFIX}{time.time_ns()}"
         put = f"ETCDCTL_ENDPOINTS={urls} etcdctl put {key} {key}"
-        site.operator.wait_for(f". petcd-tls/etcdctl.env; {put} || ! sleep 2")
-        with (site.cluster.shared / "acknowledged").open("a") as record:
-            record.write(f"{key}\n")
+        if not site.operator.attempt(f". petcd-tls/etcdctl.env; {put}").returncode:
+            acknowledged.append(key)
+            return len(acknowledged) == _OLD_WRITES
+        return any(not host.attempt(_HAS_EXITED).returncode for host in lost.values())
+
+    wait_until(is_done, "the old members neither serve nor exit", timeout_s=300, interval_s=1)
+    with (site.cluster.shared / "acknowledged").open("a") as record:
+        record.writelines(f"{key}\n" for key in acknowledged)
+    return len(acknowledged)
 
 
-def _continue(site: Site, command: str, lost: dict[str, Host]) -> bool:
-    """Follows the refusal. Returns False if the old cluster stays, because nothing replaced it."""
+def _continue(site: Site, command: str, lost: dict[str, Host], writes: int) -> bool:
+    """Follows a refusal. Returns False if the old cluster stays, because nothing replaced it."""
     refused = Rollout(site, f"{command} --yes")
+    if not refused.wait() and not writes:
+        return True
     assert refused.wait() == 1, f"{command} has ignored the old cluster:\n{refused.output}"
     if "needs no recovery" in refused.output:
         [undo] = re.findall(r"`(petcd init --rebuild \S+)`", refused.output)
@@ -95,7 +110,7 @@ def _continue(site: Site, command: str, lost: dict[str, Host]) -> bool:
     for name, host in lost.items():
         pattern = rf"{name} \({host.address}\) has (\d+) later writes"
         counts = re.findall(pattern, refused.output)
-        assert counts and int(counts[0]) >= _OLD_WRITES, refused.output
+        assert int(counts[0] if counts else 0) >= writes, refused.output
     lines = re.findall(r"(?m)^  (\S.*)", refused.output)
     site.run(site.operator, "\n".join(line for line in lines if "ssh " in line))
     flag = re.findall(r"--discard-writes [\d.,]+\d", refused.output)[0]

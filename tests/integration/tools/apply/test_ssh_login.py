@@ -151,7 +151,7 @@ def test_a_shared_connection_to_a_lost_host_is_given_up(
     programs.write(
         "ssh",
         '[ "$1" != -G ] || { echo controlpath /socket; echo connecttimeout 0; exit; }\n'
-        f"exec 3<&0; until [ -e {resume} ]; do sleep 0.1; done & wait",
+        f'exec 3<&0; while [ -e "$0" ] && [ ! -e {resume} ]; do sleep 0.1; done & wait',
     )
     monkeypatch.setattr(ssh, "_LOGIN_S", 0.2)
     try:
