@@ -2,12 +2,13 @@
 
 import asyncio
 import os
+import socket
 from collections.abc import AsyncGenerator
 from pathlib import Path
 
 import pytest
 
-from petcd.transport.http1.client import HttpClient
+from petcd.transport.http1.client import HandshakeStalled, HttpClient
 from petcd.transport.http1.connection import TlsFailed
 from petcd.transport.http1.response import ExchangeFailed
 from petcd.transport.listener import Listener
@@ -84,6 +85,18 @@ def test_a_certificate_for_another_address_is_rejected(peers: Peers) -> None:
 
 def test_a_server_without_tls_is_named_as_such(peers: Peers) -> None:
     assert ask(None, peers.client) == ["the server does not speak TLS"]
+
+
+def test_a_stalled_handshake_is_not_reported_as_a_failed_dial(peers: Peers) -> None:
+    async def run(port: int) -> None:
+        client = HttpClient(1.0, ClientTls(peers.client, print))
+        await client.fetch(f"https://127.0.0.1:{port}", "GET", "/")
+
+    with (
+        socket.create_server(("127.0.0.1", 0)) as silent,
+        pytest.raises(HandshakeStalled, match=r"TLS handshake timeout: .* \(a wrong MTU\)"),
+    ):
+        asyncio.run(run(silent.getsockname()[1]))
 
 
 def test_a_member_learns_why_its_certificate_was_rejected(peers: Peers) -> None:

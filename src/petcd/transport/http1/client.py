@@ -16,6 +16,7 @@ they change.
 """
 
 import asyncio
+import socket
 import ssl
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
@@ -54,6 +55,13 @@ Address = tuple[str, int, bool]
 
 class Unreachable(ExchangeFailed):
     """The URL is invalid, or its server does not respond in time."""
+
+
+class HandshakeStalled(Unreachable):
+    """The server's host has accepted a TCP connection, but the TLS handshake has timed out.
+
+    A post-quantum key share or a certificate chain fills a whole packet, unlike a TCP handshake.
+    """
 
 
 class Response:
@@ -267,10 +275,16 @@ class HttpClient:
         shown = f"https://{host}:{port}" if port else f"unixs://{host}"
         if secure and self._tls is None:
             raise Unreachable(f"{shown} without TLS settings")
+        sock = None
         try:
             async with asyncio.timeout(self._dial_timeout_s):
-                transport, connection = await self._connect(address, is_pooled)
+                if port:
+                    sock = await self._dialer.dial(host, port)
+                transport, connection = await self._connect(address, sock, is_pooled)
         except TimeoutError:
+            if secure and sock is not None:
+                causes = "the server hangs, or the network drops large packets (a wrong MTU)"
+                raise HandshakeStalled(f"{shown}: TLS handshake timeout: {causes}") from None
             where = f"tcp {host}:{port}" if port else f"unix {host}"
             raise Unreachable(f"dial {where}: i/o timeout") from None
         except ssl.SSLError as error:
@@ -287,21 +301,20 @@ class HttpClient:
         return connection
 
     async def _connect(
-        self, address: Address, is_pooled: bool
+        self, address: Address, sock: socket.socket | None, is_pooled: bool
     ) -> tuple[asyncio.Transport, Connection]:
-        host, port, secure = address
+        host, _, secure = address
         on_idle = self._add_to_pool if is_pooled else Connection.close
 
         def make() -> Connection:
             return Connection(on_idle=on_idle, on_gone=self._forget)
 
         context = self._context() if secure else None
-        if not port:
+        if sock is None:
             name = _host_in(host) if secure else None
             return await self.loop.create_unix_connection(
                 make, host, ssl=context, server_hostname=name
             )
-        sock = await self._dialer.dial(host, port)
         keep_alive(sock, KEEPALIVE_S)
         return await self.loop.create_connection(
             make, sock=sock, ssl=context, server_hostname=host if secure else None

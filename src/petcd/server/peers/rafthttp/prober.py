@@ -33,7 +33,7 @@ from petcd.server.observability.conditions import end_condition
 from petcd.server.peers.rafthttp.context import Context
 from petcd.server.peers.rafthttp.remote_requests import ClusterMembers
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
-from petcd.transport.http1.client import Unreachable
+from petcd.transport.http1.client import HandshakeStalled, Unreachable
 from petcd.transport.http1.connection import TlsFailed
 from petcd.transport.http1.response import ExchangeFailed
 
@@ -195,7 +195,12 @@ class Prober:
         return False
 
     def _diagnose(self, error: Exception | None, small: Exception | None) -> None:
-        """Report the errors of a large and a small request, each on a new connection."""
+        """Report the errors of a large and a small request, each on a new connection.
+
+        The peer responds on the open connection, so a stalled handshake is a lost large packet.
+        """
+        if isinstance(small, HandshakeStalled):
+            small = None
         self.has_tls_error, self.error = isinstance(error, TlsFailed), str(error or "")
         self._report(_DROPS, isinstance(error, Unreachable) and not small, error=self.error)
         self._report(_REJECTS, bool(error and small and not self.has_tls_error), error=self.error)

@@ -7,7 +7,7 @@ import pytest
 
 from petcd.server.peers.rafthttp.prober import LARGE_BYTES, PROBES_PER_LARGE, Prober
 from petcd.server.peers.rafthttp.url_picker import UrlPicker
-from petcd.transport.http1.client import Unreachable
+from petcd.transport.http1.client import HandshakeStalled, Unreachable
 from petcd.transport.http1.connection import TlsFailed
 from tests.support.raft.peer_fakes import Bench, response
 
@@ -66,7 +66,12 @@ def test_large_requests_are_rare_unless_the_link_is_suspect_or_slow() -> None:
 @pytest.mark.parametrize("rounds_before", [0, 1])
 @pytest.mark.parametrize(
     ("kind", "text"),
-    [(ConnectionRefusedError, "cannot open a new connection"), (TlsFailed, "unhealthy status")],
+    [
+        (ConnectionRefusedError, "cannot open a new connection"),
+        (Unreachable, "cannot open a new connection"),
+        (HandshakeStalled, "large requests time out"),
+        (TlsFailed, "unhealthy status"),
+    ],
 )
 def test_failing_connections_are_logged_within_two_rounds(kind, text, rounds_before) -> None:
     async def scenario(link: Link) -> None:
