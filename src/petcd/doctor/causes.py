@@ -73,7 +73,7 @@ CAUSES: dict[str, tuple[str, ...]] = {
     "no_leader": ("quorum_lost", *_ABSENT, *_SLOW),
     "no_failure_tolerance": (
         *_ABSENT,
-        *("member_lagging", "member_restarting", "link_unstable", "slow_process"),
+        *("member_lagging", "member_restarting", "link_unstable", "slow_process", "slow_network"),
     ),
     "membership_waiting": _ABSENT,
     "member_waiting": ("other_history", *_OUTAGE),

@@ -212,6 +212,11 @@ class Surveyed:
         """Return what this member knows about `peer`. The ID is 0 if it knows nothing."""
         return next((one for one in self.state.peers if peer.id == one.ID), PeerFacts())
 
+    def is_too_far_from(self, peer: Surveyed) -> bool:
+        """Return whether an election's two round trips to `peer` exceed the election timeout."""
+        trips_us = (trip.time_us for trip in self.known.round_trips if trip.ID == peer.id)
+        return 2 * max(trips_us, default=0) > self.known.election_ms * 1000
+
     def is_cut_off_from(self, peer: Surveyed) -> bool:
         """Return whether either member reports its peer connections, and has none to the other."""
         return any(
@@ -391,19 +396,22 @@ class Survey:
         """How many voters, whichever they are, can fail and leave a fully connected majority.
 
         A stalling member passes its health check between stalls, but can be too slow for an
-        election or a TLS handshake. Such a member does not count.
+        election or a TLS handshake. Such a member does not count. Neither does a link that is too
+        slow for an election, although it can keep the current leader.
         """
         if not self.has_quorum or len(self.clusters) > 1:
             return 0
-        stalling = [each for each in self.voters if each.is_stalling]
-        healthy = [each for each in self.healthy_voters if each not in stalling]
+        healthy = [each for each in self.healthy_voters if not each.is_stalling]
         spare = max(0, len(healthy) - self.quorum)
-        if not self.broken_links:
+        unusable = self.broken_links + [
+            (a, b) for a, b in permutations(healthy, 2) if a.is_too_far_from(b)
+        ]
+        if not unusable:
             return spare
         for tolerated in range(spare):
-            failures = combinations(healthy, tolerated + 1)
-            if not all(self.has_majority_without([*failed, *stalling]) for failed in failures):
-                return tolerated
+            for remaining in combinations(healthy, len(healthy) - tolerated - 1):
+                if not has_connected_majority(remaining, len(self.voters), unusable):
+                    return tolerated
         return spare
 
     @property
