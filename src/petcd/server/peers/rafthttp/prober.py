@@ -43,7 +43,7 @@ SMOOTHING = 0.125
 LARGE_BYTES = 9_200
 """More than a jumbo frame."""
 ROUND_TRIPS_MAX = 10
-"""The round trips that a large request may take, with the TCP and TLS handshakes."""
+"""The round trips that a large request may take. The dial timeout limits the handshakes."""
 PROBES_PER_SMALL = 2
 PROBES_PER_LARGE = 75
 QUICK_S = 0.2
@@ -223,10 +223,7 @@ class Prober:
         url, wait_s = self._picker.pick(), self._context.timeouts.probe_s / 2
         wait_s += ROUND_TRIPS_MAX * max(self._latest_s, default=0.0)
         try:
-            async with asyncio.timeout(wait_s):
-                await self._context.client.post(url, _PATH, (), size_bytes, pieces(), 60, 60)
-        except TimeoutError:
-            return Unreachable(f"no response from {url} to {size_bytes} bytes within {wait_s:.1f}s")
+            await self._context.client.post(url, _PATH, (), size_bytes, pieces(), wait_s, wait_s)
         except (ExchangeFailed, OSError) as error:
             return without_frames(error)
         return None

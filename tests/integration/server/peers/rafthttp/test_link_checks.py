@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 import pytest
 
@@ -80,6 +81,20 @@ def test_failing_connections_are_logged_within_two_rounds(kind, text, rounds_bef
         await link.large_requests_in(2)
         assert link.log.has(text) and link.prober.error == "the reason"
         assert link.prober.has_tls_error == (kind is TlsFailed)
+
+    run(scenario)
+
+
+def test_a_handshake_has_the_whole_dial_timeout_to_stall() -> None:
+    async def stall(*_: object) -> None:
+        await asyncio.sleep(0.2)
+        raise HandshakeStalled
+
+    async def scenario(link: Link) -> None:
+        link.context.timeouts = replace(link.context.timeouts, read_s=0.125)
+        link.client.post = stall
+        await link.prober.probe_new_connection()
+        assert link.log.has("large requests time out")
 
     run(scenario)
 
