@@ -218,7 +218,7 @@ def _check_network(survey: Survey, _: Options) -> Results:
         trips = [trip for trip in facts.round_trips if trip.ID in peers]
         trip = max(trips, key=lambda trip: trip.time_us, default=None)
         limit_ms = facts.election_ms / ROUND_TRIPS_PER_ELECTION_MIN
-        if trip and trip.time_us / 1000 > limit_ms and (trip.ID, each.id) not in reported:
+        if trip and 0 < limit_ms < trip.time_us / 1000 and (trip.ID, each.id) not in reported:
             reported.add((each.id, trip.ID))
             yield _latency_finding("slow_network", each, trip.time_us, peers[trip.ID])
 

@@ -213,9 +213,13 @@ class Surveyed:
         return next((one for one in self.state.peers if peer.id == one.ID), PeerFacts())
 
     def is_too_far_from(self, peer: Surveyed) -> bool:
-        """Return whether an election's two round trips to `peer` exceed the election timeout."""
-        trips_us = (trip.time_us for trip in self.known.round_trips if trip.ID == peer.id)
-        return 2 * max(trips_us, default=0) > self.known.election_ms * 1000
+        """Return whether an election's two round trips to `peer` exceed the election timeout.
+
+        etcd's metrics do not tell, because they cover the whole time since the member's start.
+        """
+        facts = self.known
+        trips_us = (trip.time_us for trip in facts.round_trips if trip.ID == peer.id)
+        return facts.is_complete and 2 * max(trips_us, default=0) > facts.election_ms * 1000
 
     def is_cut_off_from(self, peer: Surveyed) -> bool:
         """Return whether either member reports its peer connections, and has none to the other."""

@@ -254,9 +254,14 @@ def test_only_a_critical_latency_explains_a_missing_leader(trip_ms: int, first: 
 @pytest.mark.parametrize(("trip_ms", "effects"), [(400, []), (600, ["+no_failure_tolerance"])])
 def test_a_link_too_slow_for_an_election_lowers_the_tolerance(trip_ms: int, effects: list) -> None:
     members = [up(1), up(2), up(3)]
-    members[1].facts.election_ms = 1000
+    members[1].facts.election_ms, members[1].facts.is_complete = 1000, True
     members[1].facts.round_trips = [d.RoundTrip(ID=3, time_us=trip_ms * 1000)]
     assert outline(incidents(*members)) == ["slow_network", *effects]
+
+
+def test_no_link_is_slow_if_the_election_timeout_is_unknown() -> None:
+    (member := up(1)).facts.round_trips = [d.RoundTrip(ID=3, time_us=100)]
+    assert not incidents(member, up(2), up(3))
 
 
 def test_a_member_that_only_dials_out_is_described_as_running() -> None:
