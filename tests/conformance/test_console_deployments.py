@@ -176,13 +176,27 @@ def test_a_logout_leaves_older_members_running_with_the_same_data(other: str) ->
     with started(members), petcd_console(f"--endpoints={','.join(map(url_of, members))}") as url:
         login = {"name": "root", "password": "r"}
         token, kept = (post(url, "/v3/auth/authenticate", login)[1]["token"] for _ in range(2))
-        assert post(url, "/console/api/logout", token=token)[0] == 200
+        assert post(url, "/console/api/logout", token=token) == (200, {})  # not on all members
         assert post(url_of(old), "/v3/kv/put", {"key": "YQ=="}, kept)[0] == 200
         assert all(is_valid(url_of(each), kept) for each in members)
         assert not any(is_valid(url_of(each), token) for each in new)
         hashes = [post(url_of(each), "/v3/maintenance/hashkv", token=kept)[1] for each in members]
         assert len({each["hash"] for each in hashes}) == 1
         assert token.partition(".")[0] not in old.log()
+
+
+def test_a_logout_passes_over_a_member_that_has_forgotten_the_token() -> None:
+    with petcd.Server(members=3, users={"root": "r"}, snapshot_count=10) as server:
+        login, endpoints = {"name": "root", "password": "r"}, server.endpoints
+        token = post(endpoints[1], "/v3/auth/authenticate", login)[1]["token"]
+        for _ in range(30):  # After a snapshot, a restart does not replay the login.
+            assert post(endpoints[0], "/v3/kv/put", {"key": "YQ=="}, token)[0] == 200
+        server.restart(server.members[0])
+        assert not is_valid(endpoints[0], token) and is_valid(endpoints[1], token)
+        with petcd_console(f"--endpoints={','.join(endpoints)}") as url:
+            for _ in range(2):  # Another tab repeats the logout.
+                assert post(url, "/console/api/logout", token=token)[1] == {"is_invalidated": True}
+        assert not any(is_valid(each, token) for each in endpoints)
 
 
 def test_the_main_path_in_firefox(tmp_path: Path) -> None:

@@ -218,7 +218,7 @@ class Surveyed:
         etcd's metrics do not tell, because they cover the whole time since the member's start.
         """
         facts = self.known
-        trips_us = (trip.time_us for trip in facts.round_trips if trip.ID == peer.id)
+        trips_us = (trip.time_us for trip in facts.round_trips if peer.id == trip.ID)
         return facts.is_complete and 2 * max(trips_us, default=0) > facts.election_ms * 1000
 
     def is_cut_off_from(self, peer: Surveyed) -> bool:

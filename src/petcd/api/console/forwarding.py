@@ -25,7 +25,7 @@ from petcd.api.v3.unary import (
 from petcd.client import methods
 from petcd.client.methods import DEFRAGMENT, MOVE_LEADER, RANGE, STATUS
 from petcd.proxy.grpc.forwarding import GrpcForwarding
-from petcd.transport.grpc_status import CANCELLED, OK, UNAVAILABLE, UNIMPLEMENTED
+from petcd.transport.grpc_status import CANCELLED, OK, UNAUTHENTICATED, UNAVAILABLE, UNIMPLEMENTED
 from petcd.transport.hpack import Field
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire import rpcs
@@ -100,16 +100,21 @@ def forwarded(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding], tasks:
 async def _log_out(
     forwarders: Sequence[GrpcForwarding], call: Any, request: LogoutRequest
 ) -> LogoutResponse:
-    """Log out through the first member that has the method, which etcd and 0.7.0 lack."""
+    """Log out through the first member that has the method and knows the token.
+
+    etcd and 0.7.0 lack the method, and a member can forget its tokens when it restarts.
+    """
+    codes = set()
     for forwarder in forwarders:
         try:
             body = await inner_call(call, partial(_pass_on, forwarder, LOGOUT), request)
         except CallError as error:
-            if error.code not in (UNIMPLEMENTED, UNAVAILABLE):
+            if error.code not in (UNIMPLEMENTED, UNAVAILABLE, UNAUTHENTICATED):
                 raise
+            codes.add(error.code)
         else:
             return LogoutResponse.decode(body)
-    return LogoutResponse()
+    return LogoutResponse(is_invalidated=codes == {UNAUTHENTICATED})
 
 
 async def _read_audit_log(

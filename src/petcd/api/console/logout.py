@@ -24,4 +24,4 @@ async def log_out(host: Host, call: Call, _: LogoutRequest) -> LogoutResponse:
     if member.applier.users.tokens.user_of(token, host.monotonic_s()) is None:  # such as a JWT
         return LogoutResponse()
     await propose(host, call, AUTHENTICATE, InternalAuthenticateRequest(password=token))
-    return LogoutResponse(is_invalidated=not member.membership.has_started_etcd)
+    return LogoutResponse(is_invalidated=member.membership.runs_one_release())

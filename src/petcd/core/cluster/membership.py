@@ -298,6 +298,11 @@ class Membership:
         """Return a member's petcd version and feature level, "" for etcd, or None if unknown."""
         return self._kinds.get(member_id)
 
+    def runs_one_release(self) -> bool:
+        """Return whether all members that have started run the same release of petcd."""
+        kinds = {self._kinds[i] for i in self._members if i in self._kinds}
+        return len(kinds) == 1 and not self.has_started_etcd
+
     # -- checks -------------------------------------------------------------------------------
 
     def check_add(self, member: MemberInfo, learners_max: int | None = None) -> None:
