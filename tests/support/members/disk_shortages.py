@@ -163,7 +163,9 @@ class Trial:
 
     def _new_member(self, folder: Path) -> Server:
         def mount(name: str) -> Path:
-            size_bytes = XFS_BYTES_MIN + 2 * MINORITY_WRITES_BYTES * self._case.is_minority
+            # A data disk that the case does not fill must hold the writes of a paused download.
+            is_large = self._case.is_minority or (name, self._case.disks) == ("disk", WAL)
+            size_bytes = XFS_BYTES_MIN + 2 * MINORITY_WRITES_BYTES * is_large
             disk = small_disk(folder / name, size_bytes, self._case.file_system)
             return self._stack.enter_context(disk)
 
