@@ -11,6 +11,7 @@ import petcd
 from bench.aging.limited_site import COMMON, OWN, QUOTA_BYTES, SCALE, SHARED, Disks, limited_site
 from bench.aging.site import HOUR_S, Layout
 from bench.aging.verdicts import Settings, Verdict
+from petcd.server.durability.auto_compaction import FLOOR_S, URGENT_SHARE
 from testkit.polling import WaitTimeout
 from testkit.servers import ServerFailed
 
@@ -37,9 +38,15 @@ async def live_on(disks: Disks, settings: Settings) -> Verdict:
             return all(map(site.is_backed_up, members))
 
         async def has_room() -> bool:
-            """In real time, the automatic compaction has hours to keep ahead of the writes."""
             async with site.client() as client:
-                return (await client.maintenance.status()).database_bytes_in_use < QUOTA_BYTES / 4
+                used_bytes = (await client.maintenance.status()).database_bytes_in_use
+            return used_bytes < URGENT_SHARE * QUOTA_BYTES
+
+        async def let_compaction_run(span_s: float) -> None:
+            """In real time, the automatic compaction has hours to keep ahead of the writes."""
+            await site.advance(CHECK_S)  # History ages only once a member has sampled it.
+            await site.advance(span_s + CHECK_S)
+            await site.wait(f"the compaction after {puts} puts", has_room)
 
         for step in range(steps):
             key_count = PUTS_PER_TXN + KEYS * step // steps
@@ -49,12 +56,12 @@ async def live_on(disks: Disks, settings: Settings) -> Verdict:
                     await site.put(client, keys, VALUE_BYTES)
                     await asyncio.sleep(0.05)
                     puts += PUTS_PER_TXN
+                    if not await has_room():
+                        await let_compaction_run(FLOOR_S)
             age_s = max(age_s, await site.wait(f"the backup at step {step}", is_backed_up))
             if step % 20 == 10:
                 await site.restart(is_crash=True)
-            await site.advance(CHECK_S)  # History ages only once a member has sampled it.
-            await site.advance(STEP_S + CHECK_S)
-            await site.wait(f"the compaction at step {step}", has_room)
+            await let_compaction_run(STEP_S)
         found = [await site.read_keys(member) for member in members]
         found += await site.restore_keys(members)
         lost = sum(map(site.wrong_keys, found))
