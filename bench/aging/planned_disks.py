@@ -11,12 +11,13 @@ import petcd
 from bench.aging.limited_site import COMMON, OWN, QUOTA_BYTES, SCALE, SHARED, Disks, limited_site
 from bench.aging.site import HOUR_S, Layout
 from bench.aging.verdicts import Settings, Verdict
-from petcd.server.durability.auto_compaction import FLOOR_S, URGENT_SHARE
 from testkit.polling import WaitTimeout
 from testkit.servers import ServerFailed
 
 STEP_S = 12 * HOUR_S
 CHECK_S = 1.1  # more than the interval of a member's checks for compaction
+URGENT_SHARE = 0.9  # From this share of the quota, the retention `auto` always compacts.
+FLOOR_S = 300.0  # the history that it keeps
 VALUE_BYTES, PUTS_PER_S, PUTS_PER_TXN = 1_000, 33, 50
 STEP_PUTS = PUTS_PER_S * STEP_S * SCALE
 KEYS = QUOTA_BYTES // 6 // VALUE_BYTES  # The keys grow until they and their history near the quota.
