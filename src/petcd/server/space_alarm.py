@@ -6,6 +6,11 @@ voter that does not respond has no room: a member with a full disk that replaced
 reserve and exit, which would also stop the reads and the deletes that free space. If the only two
 members with room cannot reach each other, every write needs the full disk, and the alarm is right.
 
+The alarm waits for a silent voter, which may only be late. Meanwhile, each write would take a part
+of a full member's reserve, so all members hold their new proposals (`DiskReports.holds_writes`).
+That ends when a quorum with room responds or the alarm is applied, within two election timeouts
+like an election. The alarm's own entry is not held, and reads continue.
+
 The quota is no disk state. As in etcd, the member that rejects a write for its quota proposes the
 alarm. etcd then keeps the alarm until an operator disarms it, so that no member exceeds its quota.
 Here, the leader clears the alarm once the data is below its own quota and that of the alarm's
@@ -134,10 +139,9 @@ class SpaceAlarm:
         has_successor = self._has_successor(dict(zip(voters, states, strict=True)))
         used_bytes = self._runtime.in_use_bytes
         facts = Facts(states, disks.is_new_leader, has_successor, used_bytes, NO_LIMIT)
-        case = decide(facts)
-        if case in (Case.DISKS_FULL, Case.ROOM):
-            disks.is_cluster_full = case is Case.DISKS_FULL
-        if case is Case.DISKS_FULL and not member.alarms.nospace and not self._is_raising:
+        heard = [reports[each].state for each in reports.keys() & voters if not disks.is_late(each)]
+        disks.is_cluster_full = heard.count(DiskState.OK) <= len(voters) // 2
+        if decide(facts) is Case.DISKS_FULL and not member.alarms.nospace and not self._is_raising:
             self._is_raising = True
             full = (each for each in voters if each in reports)
             self._propose(AlarmAction.ACTIVATE, max(full, key=lambda each: reports[each].state))

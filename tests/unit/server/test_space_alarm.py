@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from petcd.core.member.errors import NoSpace
 from petcd.core.raft.types import MessageType
 from petcd.server.space_alarm import ALARM_PAUSE_S, Case, Facts, decide
 from petcd.storage.disk_space import DiskState
@@ -132,6 +133,63 @@ def test_a_full_leader_raises_the_alarm_at_once_if_the_silent_voter_is_down(in_m
         cluster.put(full.name, b"key", b"")
         cluster.run(0.01)
     assert other.member.alarms.nospace
+
+
+def keep_writing(cluster, node, duration_s):
+    """Put every 10 ms, and return the outcome lists."""
+    outcomes = []
+    for _ in range(int(100 * duration_s)):
+        outcomes.append(cluster.put(node.name, b"key", b""))
+        cluster.run(0.01)
+    return outcomes
+
+
+@pytest.mark.parametrize("writer", [0, 1], ids=["leader", "follower"])
+def test_writes_wait_for_the_alarm_if_a_voter_with_room_goes_silent(in_memory_cluster, writer):
+    cluster, leader, full, silent = started(in_memory_cluster)
+    node, full.store.is_low = (leader, full)[writer], True
+    cluster.run(1.0)
+    cluster.net.cut(silent.name)
+    cluster.run(0.5)
+    revision = full.member.store.revision
+    outcomes = keep_writing(cluster, node, 1.0)
+    read = cluster.read(node.name, b"key")
+    cluster.run(0.1)
+    assert read == [None] and not has_alarm(cluster)
+    cluster.run(2.0)
+    assert full.member.store.revision == revision
+    assert all(isinstance(outcome, NoSpace) for (outcome,) in outcomes)
+
+
+def test_waiting_writes_succeed_if_the_silent_voter_returns(in_memory_cluster):
+    cluster, leader, full, silent = started(in_memory_cluster)
+    full.store.is_low = True
+    cluster.run(1.0)
+    changes, revision = leader.member.alarms.changes, leader.member.store.revision
+    silent.pause()
+    outcomes = keep_writing(cluster, leader, 0.5) + keep_writing(cluster, full, 0.5)
+    assert not outcomes[-1]
+    silent.resume()
+    cluster.run(0.5)
+    assert leader.member.store.revision == revision + len(outcomes) and all(outcomes)
+    assert leader.member.alarms.changes == changes
+
+
+def test_writes_wait_while_a_new_leader_reaches_only_a_full_voter(in_memory_cluster):
+    cluster, full, successor, unreached = started(in_memory_cluster)
+    cut_link(cluster, successor, unreached)
+    full.store.is_low = True
+    cluster.run_until(lambda: not full.member.is_leader and cluster.leader())
+    cluster.run(0.3)
+    revision = full.member.store.revision
+    keep_writing(cluster, cluster[cluster.leader()], 1.0)
+    assert full.member.store.revision == revision
+
+
+def test_a_silent_voter_delays_no_write_while_all_disks_have_room(in_memory_cluster):
+    cluster, leader, _, silent = started(in_memory_cluster)
+    silent.pause()
+    assert all(keep_writing(cluster, leader, 3.0)[:-5])
 
 
 def test_a_priority_gives_a_full_member_no_leadership(in_memory_cluster):

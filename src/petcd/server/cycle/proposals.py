@@ -27,6 +27,7 @@ from petcd.server.cycle.lost_proposals import LostProposals
 from petcd.server.cycle.pending_requests import PendingRequests
 from petcd.server.cycle.proposal_queue import DONE, PROPOSED, Proposal
 from petcd.server.cycle.request_ids import RequestIds
+from petcd.server.peers.disk_reports import DiskReports
 from petcd.server.peers.v2_entries import is_v2_request
 from petcd.server.process.loop_and_clocks import Loop
 from petcd.wire.stamp import OWN_MARK
@@ -46,6 +47,7 @@ class Proposals:
         ids: RequestIds,
         pending: PendingRequests,
         transfer: LeadershipTransfer,
+        disks: DiskReports,
         election_timeout_s: float,
     ) -> None:
         self.ids = ids
@@ -56,6 +58,7 @@ class Proposals:
         self._member = member
         self._queue = pending.queue
         self._transfer = transfer
+        self._disks = disks
         self._election_timeout_s = election_timeout_s
         self._changes: list[tuple[ConfChange, Proposal, bool]] = []
         self._held_back: list[Proposal] = []  # v2 writes that must wait, see `core.cluster.kinds`
@@ -195,8 +198,11 @@ class Proposals:
     def can_flush(self) -> bool:
         """Whether `flush` would make progress now."""
         has_queued = bool(self._queue.ready) or bool(self._changes) or self._queue.can_widen
-        is_blocked = self._blocked_by == self._member.leader_id or self.lost.is_waiting
-        return has_queued and not is_blocked
+        return has_queued and self._blocked_by != self._member.leader_id and not self._must_wait
+
+    @property
+    def _must_wait(self) -> bool:
+        return self.lost.is_waiting or self._disks.holds_writes
 
     def flush(self) -> None:
         """Pass the next batch of requests, and all membership changes, to Raft."""
@@ -204,7 +210,7 @@ class Proposals:
         if self._held_back and member.membership.v2_writes != kinds.WAITING:
             self._release_held_back()
         self._queue.widen()
-        if not (self._queue.ready or self._changes) or self.lost.is_waiting:
+        if not (self._queue.ready or self._changes) or self._must_wait:
             return
         self._follow_leader()
         self._blocked_by = _NOT_BLOCKED

@@ -1,7 +1,7 @@
 """Carries the members' disk states in unused fields of Raft's heartbeats.
 
     heartbeat response   `reject_hint`: the follower's `DiskState`; `index`: its quota
-    heartbeat            `index`: 1 while no quorum has room
+    heartbeat            `index`: 1 while the leader hears no quorum with room
 
 A report therefore arrives exactly when its member can take part in the leader's quorum, whichever
 links are broken, and nothing is polled. etcd and petcd 0.7.0 ignore these fields and leave them 0,
@@ -18,6 +18,8 @@ from petcd.storage.disk_space import NO_LIMIT, DiskState
 # A member stops counting after this many election timeouts without a response. A leader that is
 # itself partitioned has stepped down by then.
 SILENT_TIMEOUTS: Final = 2
+# Writes stop relying on a member's room after this many heartbeats without a response.
+LATE_TICKS: Final = 2
 
 
 class Report(NamedTuple):
@@ -33,7 +35,7 @@ class DiskReports:
     Attributes:
         own: This member's report.
         responding: On a leader, the reports of the other members that respond in its term.
-        is_cluster_full: Whether the leader has last found that no quorum has room.
+        is_cluster_full: Whether a disk is full, and the leader hears no quorum with room.
     """
 
     def __init__(self, member: Member, election_ticks: int) -> None:
@@ -60,6 +62,15 @@ class DiskReports:
     def has_full_disk(self) -> bool:
         """Whether this member or a responding member has no room."""
         return any(each.state != DiskState.OK for each in (self.own, *self.responding.values()))
+
+    @property
+    def holds_writes(self) -> bool:
+        """Whether new proposals must wait, for a quorum with room or for the NOSPACE alarm."""
+        return self.is_cluster_full and not self._member.alarms.nospace
+
+    def is_late(self, member_id: int) -> bool:
+        """Whether a member that still counts as responding has missed the last heartbeats."""
+        return self._ticks - self._heard_ticks.get(member_id, self._ticks) > LATE_TICKS
 
     def tick(self) -> None:
         """Forget the members that have stopped responding."""
