@@ -87,7 +87,7 @@ class RestartChecks:
         disk = self._disk.durable_copy()
         start, wal, replay = open_wal(disk, MemoryBackend(disk.store), SEGMENT_BYTES)
         restarted = self._check_log(self._durable, start, replay)
-        if replay.entries and not _is_superseded(replay.entries[-1], replay):
+        if replay.entries:
             self._check_later_start(restarted, replay.entries[-1])
 
         def reopen(config: ServerConfig) -> Member:
@@ -143,11 +143,6 @@ def entries_of(member: Member) -> list[Entry]:
     """Return the entries in a member's Raft log."""
     log = member.log
     return log.between(log.compacted, log.last)
-
-
-def _is_superseded(entry: Entry, replay: Replay) -> bool:
-    """A leader's snapshot is committed, so no log is truncated at another entry of its index."""
-    return any(each.index == entry.index and each.term != entry.term for each in replay.snapshots)
 
 
 def _check_recovered(member: Member, stored: list[Entry]) -> None:

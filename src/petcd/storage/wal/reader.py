@@ -8,7 +8,9 @@ The replay rules are etcd's, except where noted:
   so brings back entries that a leader had overwritten. The term of that etcd member's last entry is
   then too old, and the member may vote for a candidate that lacks committed entries.
 * The last hard state wins. The metadata must be identical in every segment.
-* The start position must have a snapshot record with the same index and term.
+* The start position must have a snapshot record with the same index and term. In petcd, a record
+  with that index and another term is no error. It is left over if a crash interrupts the
+  installation of a leader's snapshot, and a forced recovery then commits the member's own entries.
 * petcd only: if the WAL's entry at the start index has a different term than the snapshot, the
   snapshot came from a leader and replaced the whole Raft log. Entries written before the snapshot
   record are then discarded.
@@ -246,9 +248,7 @@ class WalReader:
         self.replay.snapshots.append(snapshot)
         self._known_term = max(self._known_term, snapshot.term)
         self.last_index = max(self.last_index, snapshot.index)
-        if snapshot.index == self.start_index:
-            if snapshot.term != self.start_term:
-                raise WalSnapshotNotFound(self.directory, self.start_index, self.start_term)
+        if (snapshot.index, snapshot.term) == (self.start_index, self.start_term):
             if not self.matched and self._term_at_start not in (0, snapshot.term):
                 self.replay.entries.clear()
             self.matched, self.replay.start_stamp = True, stamp

@@ -168,6 +168,16 @@ def test_every_later_segment_starts_with_the_hard_state(directory: str) -> None:
     assert replay.metadata == b"m"
 
 
+def test_the_record_of_an_abandoned_snapshot_does_not_hide_a_later_one(directory: str) -> None:
+    wal = Wal.create(directory, b"m", **SMALL)
+    fill(wal, 1, 5)
+    wal.save_snapshot(5, 2, ConfState([1, 2, 3]))
+    fill(wal, 6, 8)
+    wal.save_snapshot(5, 1, ConfState([1]))
+    wal.close()
+    assert [e.index for e in read_wal(directory, (5, 1)).entries] == [6, 7, 8]
+
+
 def test_a_log_opens_at_a_snapshot_record_only(directory: str) -> None:
     wal = Wal.create(directory, b"m", **SMALL)
     fill(wal, 1, 90)
