@@ -8,8 +8,8 @@ members with room cannot reach each other, every write needs the full disk, and 
 
 The alarm waits for a silent voter, which may only be late. Meanwhile, each write would take a part
 of a full member's reserve, so all members hold their new proposals (`DiskReports.holds_writes`).
-That ends when a quorum with room responds or the alarm is applied, within two election timeouts
-like an election. The alarm's own entry is not held, and reads continue.
+A member's hold ends when a quorum with room responds, or when it applies the alarm, for which a
+leader waits at most two election timeouts. The alarm's own entry is not held, and reads continue.
 
 The quota is no disk state. As in etcd, the member that rejects a write for its quota proposes the
 alarm. etcd then keeps the alarm until an operator disarms it, so that no member exceeds its quota.
@@ -27,6 +27,7 @@ from petcd.core.member.apply import ALARM
 from petcd.core.member.quota import Quota
 from petcd.server.cycle.proposals import Proposals
 from petcd.server.observability.log import LogLines
+from petcd.server.peers.disk_reports import Shortage
 from petcd.server.peers.peer_table import PeerTable
 from petcd.server.runtime import Runtime
 from petcd.storage.disk_space import NO_LIMIT, DiskState
@@ -130,8 +131,8 @@ class SpaceAlarm:
             self._full_since_s = self._runtime.tasks.now_s()
         if not member.is_leader:
             return
-        if not (member.alarms.nospace or disks.has_full_disk):
-            disks.is_cluster_full = False
+        if not (member.alarms.nospace or disks.has_full_disk or disks.is_cluster_full):
+            disks.set_shortage(Shortage.NONE)
             return
         reports = {**disks.responding, member.id: disks.own}
         voters = [each.id for each in member.membership.members() if not each.is_learner]
@@ -140,7 +141,8 @@ class SpaceAlarm:
         used_bytes = self._runtime.in_use_bytes
         facts = Facts(states, disks.is_new_leader, has_successor, used_bytes, NO_LIMIT)
         heard = [reports[each].state for each in reports.keys() & voters if not disks.is_late(each)]
-        disks.is_cluster_full = heard.count(DiskState.OK) <= len(voters) // 2
+        has_quorum = heard.count(DiskState.OK) > len(voters) // 2
+        disks.set_shortage(Shortage.MINORITY if has_quorum else Shortage.QUORUM)
         if decide(facts) is Case.DISKS_FULL and not member.alarms.nospace and not self._is_raising:
             self._is_raising = True
             full = (each for each in voters if each in reports)

@@ -151,13 +151,13 @@ def test_writes_wait_for_the_alarm_if_a_voter_with_room_goes_silent(in_memory_cl
     cluster.run(1.0)
     cluster.net.cut(silent.name)
     cluster.run(0.5)
-    revision = full.member.store.revision
+    last = full.member.log.last
     outcomes = keep_writing(cluster, node, 1.0)
     read = cluster.read(node.name, b"key")
     cluster.run(0.1)
     assert read == [None] and not has_alarm(cluster)
     cluster.run(2.0)
-    assert full.member.store.revision == revision
+    assert full.member.log.last == last + 1  # the alarm
     assert all(isinstance(outcome, NoSpace) for (outcome,) in outcomes)
 
 
@@ -184,6 +184,28 @@ def test_writes_wait_while_a_new_leader_reaches_only_a_full_voter(in_memory_clus
     revision = full.member.store.revision
     keep_writing(cluster, cluster[cluster.leader()], 1.0)
     assert full.member.store.revision == revision
+
+
+@pytest.mark.parametrize("writer", [0, 1], ids=["full", "with room"])
+def test_no_write_reaches_a_full_voter_after_the_leader_is_lost(in_memory_cluster, writer):
+    cluster, leader, *survivors = started(in_memory_cluster)
+    survivors[0].store.is_low = True
+    cluster.run(1.0)
+    cluster.net.cut(leader.name)
+    revision = survivors[0].member.store.revision
+    keep_writing(cluster, survivors[writer], 6.0)
+    assert survivors[0].member.alarms.nospace and survivors[0].member.store.revision == revision
+
+
+def test_writes_continue_after_an_election_with_one_full_disk(in_memory_cluster):
+    cluster, leader, full, other = started(in_memory_cluster)
+    full.store.is_low = True
+    cluster.run(1.0)
+    revision = leader.member.store.revision
+    leader.member.node.transfer_leader(other.id)
+    outcomes = keep_writing(cluster, leader, 0.5)
+    cluster.run(0.1)
+    assert other.member.is_leader and other.member.store.revision == revision + len(outcomes)
 
 
 def test_a_silent_voter_delays_no_write_while_all_disks_have_room(in_memory_cluster):

@@ -57,6 +57,14 @@ def is_essential(data: bytes) -> bool:
     return field_number not in (PUT, LEASE_GRANT)
 
 
+def needs_space(data: bytes) -> bool:
+    """Whether `data` is a v3 request that the NOSPACE alarm is known to reject."""
+    if is_essential(data):
+        return False
+    _, field_number, body = parse_internal(data)
+    return is_light(TxnRequest, body) if field_number == TXN else field_number != V2
+
+
 class PendingRequests:
     """The proposals that are waiting for their outcome.
 

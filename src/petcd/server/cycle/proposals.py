@@ -18,13 +18,13 @@ from petcd.api.service_host import Applied
 from petcd.base.scheduler import CallerGone
 from petcd.core.cluster import kinds
 from petcd.core.member import Member
-from petcd.core.member.errors import NoLeader, NotLeader, Stopped, V2NotWritable
+from petcd.core.member.errors import NoLeader, NoSpace, NotLeader, Stopped, V2NotWritable
 from petcd.core.raft.changes import encode_conf_change
 from petcd.core.raft.types import ConfChange
 from petcd.server.cycle.cycle_trigger import CycleTrigger
 from petcd.server.cycle.leadership_transfer import LeadershipTransfer
 from petcd.server.cycle.lost_proposals import LostProposals
-from petcd.server.cycle.pending_requests import PendingRequests
+from petcd.server.cycle.pending_requests import PendingRequests, needs_space
 from petcd.server.cycle.proposal_queue import DONE, PROPOSED, Proposal
 from petcd.server.cycle.request_ids import RequestIds
 from petcd.server.peers.disk_reports import DiskReports
@@ -240,8 +240,10 @@ class Proposals:
         """Return the next requests that are still wanted and allowed.
 
         v2 writes are held back until a newly added member has published whether it runs petcd or
-        etcd. They fail if the cluster has an etcd member.
+        etcd. They fail if the cluster has an etcd member. Writes that have waited for the NOSPACE
+        alarm fail here, because their entries would fill the WALs.
         """
+        is_full = self._disks.is_cluster_full
         v2_writes = self._member.membership.v2_writes
         is_v2_open = v2_writes == kinds.OPEN
         batch: list[Proposal] = []
@@ -250,6 +252,8 @@ class Proposals:
                 continue
             if getattr(proposal.caller, "cancelled", False):
                 self.pending.end(proposal, CallerGone())
+            elif is_full and needs_space(proposal.data):
+                self.pending.end(proposal, NoSpace())
             elif is_v2_open or not is_v2_request(proposal.data):
                 batch.append(proposal)
             elif v2_writes == kinds.WAITING:

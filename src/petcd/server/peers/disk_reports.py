@@ -1,13 +1,14 @@
 """Carries the members' disk states in unused fields of Raft's heartbeats.
 
     heartbeat response   `reject_hint`: the follower's `DiskState`; `index`: its quota
-    heartbeat            `index`: 1 while the leader hears no quorum with room
+    heartbeat            `index`: the leader's `Shortage`
 
 A report therefore arrives exactly when its member can take part in the leader's quorum, whichever
 links are broken, and nothing is polled. etcd and petcd 0.7.0 ignore these fields and leave them 0,
 so such a member counts as having room. No report affects Raft, or how an entry is applied.
 """
 
+from enum import IntEnum
 from typing import Final, NamedTuple
 
 from petcd.core.member import Member
@@ -20,6 +21,16 @@ from petcd.storage.disk_space import NO_LIMIT, DiskState
 SILENT_TIMEOUTS: Final = 2
 # Writes stop relying on a member's room after this many heartbeats without a response.
 LATE_TICKS: Final = 2
+
+
+class Shortage(IntEnum):
+    """What a leader has found out about its cluster's disks."""
+
+    NONE = 0
+    QUORUM = 1
+    """The leader hears no quorum with room, and a disk is full or was full just before."""
+    MINORITY = 2
+    """A disk may be full, but the leader hears a quorum with room."""
 
 
 class Report(NamedTuple):
@@ -35,14 +46,13 @@ class DiskReports:
     Attributes:
         own: This member's report.
         responding: On a leader, the reports of the other members that respond in its term.
-        is_cluster_full: Whether a disk is full, and the leader hears no quorum with room.
     """
 
     def __init__(self, member: Member, election_ticks: int) -> None:
         quota_bytes = member.applier.quota.bytes_max
         self.own = Report(DiskState.OK, quota_bytes if quota_bytes > 0 else NO_LIMIT)
         self.responding: dict[int, Report] = {}
-        self.is_cluster_full = False
+        self._shortage, self._shortage_term = Shortage.NONE, 0
         self._member = member
         self._silent_ticks = SILENT_TIMEOUTS * election_ticks
         self._term = self._ticks = 0  # the term that this member leads, and its duration
@@ -64,6 +74,14 @@ class DiskReports:
         return any(each.state != DiskState.OK for each in (self.own, *self.responding.values()))
 
     @property
+    def is_cluster_full(self) -> bool:
+        """Whether writes may need a full disk. A new leader may lack its predecessor's quorum."""
+        shortage = self._shortage
+        if shortage is Shortage.MINORITY:
+            return self._shortage_term != self._member.term
+        return shortage is Shortage.QUORUM
+
+    @property
     def holds_writes(self) -> bool:
         """Whether new proposals must wait, for a quorum with room or for the NOSPACE alarm."""
         return self.is_cluster_full and not self._member.alarms.nospace
@@ -71,6 +89,10 @@ class DiskReports:
     def is_late(self, member_id: int) -> bool:
         """Whether a member that still counts as responding has missed the last heartbeats."""
         return self._ticks - self._heard_ticks.get(member_id, self._ticks) > LATE_TICKS
+
+    def set_shortage(self, shortage: Shortage) -> None:
+        """Record what the leader of the current term has found."""
+        self._shortage, self._shortage_term = shortage, self._member.term
 
     def tick(self) -> None:
         """Forget the members that have stopped responding."""
@@ -83,7 +105,7 @@ class DiskReports:
     def describe(self, message: Message) -> None:
         """Fill in the fields of an outgoing heartbeat or heartbeat response."""
         if message.type == MessageType.HEARTBEAT:
-            message.index = int(self.is_cluster_full)
+            message.index = int(self._shortage)
         else:
             message.reject_hint, message.index = int(self.own.state), self.own.quota_bytes or 0
 
@@ -93,7 +115,8 @@ class DiskReports:
         if message.term != self._member.term:
             return
         if message.type == MessageType.HEARTBEAT:
-            self.is_cluster_full = message.index == 1
+            is_known = message.index in Shortage
+            self.set_shortage(Shortage(message.index) if is_known else Shortage.NONE)
         elif self._member.is_leader:
             report = Report(DiskState.OK, None)
             if message.reject_hint in DiskState:

@@ -7,9 +7,10 @@ import pytest
 from petcd.base.memory_budget import Account
 from petcd.base.steps import STEP_REQUESTS, finish
 from petcd.core.cluster import kinds
-from petcd.core.member.apply import PUT, V2
+from petcd.core.member.apply import PUT, TXN, V2
 from petcd.core.member.errors import (
     NoLeader,
+    NoSpace,
     Stopped,
     TimedOut,
     TimedOutByLeaderFailure,
@@ -27,6 +28,7 @@ from petcd.server.cycle.proposal_queue import (
 from petcd.server.cycle.proposals import Proposals
 from petcd.wire.fast.hot import internal_request
 from petcd.wire.internal import Request
+from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from tests.support.harness.isolated import isolated
 
 A_PUT = internal_request(1, PUT, b"")
@@ -44,6 +46,8 @@ class Rig:
         self.of_pending.scheduler.run.side_effect = lambda steps, *_, **__: self.tasks.append(steps)
         self.proposals, mocks = isolated(Proposals, pending=self.pending, loop=loop)
         mocks.member.is_entry_unfinished = False
+        self.disks = mocks.disks
+        self.disks.holds_writes = self.disks.is_cluster_full = False
         self.trigger, self.member, self.queue = mocks.trigger, mocks.member, self.pending.queue
         self.trigger.is_stopped = mocks.transfer.may_still_come.return_value = False
         self.member.leader_id = self.member.term = self.member.applied_term = 1
@@ -191,3 +195,15 @@ def test_v2_deletions_and_the_members_own_attributes_are_essential():
     put, delete = (Request(ID=1, Method=method).encode() for method in ("PUT", "DELETE"))
     assert is_essential(internal_request(1, V2, delete)) and is_essential(put)
     assert not is_essential(internal_request(1, V2, put))
+
+
+def test_of_the_requests_that_have_waited_for_the_alarm_only_puts_fail(rig):
+    put = RequestOp(request_put=PutRequest(key=b"key"))
+    delete = RequestOp(request_delete_range=DeleteRangeRequest(key=b"key"))
+    rig.disks.holds_writes = rig.disks.is_cluster_full = True
+    rig.submit()
+    for operations in ([put], [delete], [delete] * 10_000):
+        rig.submit(data=internal_request(1, TXN, TxnRequest(success=operations).encode()))
+    assert (rig.proposals.can_flush, rig.flush(), rig.outcomes) == (False, 0, [])
+    rig.disks.holds_writes = False
+    assert (rig.flush(), rig.outcomes) == (2, [NoSpace, NoSpace])
