@@ -147,8 +147,12 @@ class SpaceAlarm:
             self._is_raising = True
             full = (each for each in voters if each in reports)
             self._propose(AlarmAction.ACTIVATE, max(full, key=lambda each: reports[each].state))
+        self._clear_alarms(facts, since_s)
+
+    def _clear_alarms(self, facts: Facts, since_s: Mapping[int, float]) -> None:
+        """`since_s` is the `_room_since_s` of the previous check."""
         now_s = self._runtime.monotonic_s()
-        for alarm in member.alarms.get(AlarmType.NOSPACE):
+        for alarm in self._member.alarms.get(AlarmType.NOSPACE):
             member_id = alarm.memberID
             if decide(facts._replace(quota_bytes=self._quota_bytes(member_id))) is not Case.ROOM:
                 continue
