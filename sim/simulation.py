@@ -39,7 +39,7 @@ from sim.v2_watchers import V2WatchClient
 from sim.v2_workload import V2Client
 from sim.versions import VersionOperator
 from sim.watchers import SlowWatchClient, WatchClient
-from sim.workload import Client
+from sim.workload import V2_KEYS, Client
 
 # A generous limit on the time to recover after all faults have healed.
 LIVENESS_S = 30.0
@@ -347,7 +347,7 @@ class Simulation(SimulationState):
         if self.check_result.violations:
             raise Failed("; ".join(str(each) for each in self.check_result.violations[:3]))
         if not self.features.has("old-leaders"):  # etcd's leaders keep no order.
-            check_order(self.history)
+            check_order(self.history, V2_KEYS)
         self._compare_buckets()
         self._compare_authors()
         for slot in self.slots:

@@ -1,6 +1,6 @@
 """Checks that the writes of one connection take effect in the order in which they were sent."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from sim.check import history as h
 from sim.check.invariants import broken
@@ -19,11 +19,15 @@ def check_revisions(connection: str, revisions: Iterable[int]) -> None:
         highest = revision
 
 
-def check_order(history: h.History) -> None:
-    """Check the v3 puts of each connection. Raises InvariantViolation."""
+def check_order(history: h.History, v2_keys: Collection[bytes]) -> None:
+    """Check the v3 puts of each connection. Raises InvariantViolation.
+
+    A put of one of `v2_keys` may be a v2 request, which real clients send on another connection.
+    It waits until all members are known to run petcd, so a v3 put can overtake it.
+    """
     puts: dict[int, list[int]] = {}
     for each in history.operations:
-        if type(each.request) is h.Put and each.revision:
+        if type(each.request) is h.Put and each.revision and each.request.key not in v2_keys:
             puts.setdefault(each.session, []).append(each.revision)
     for connection, revisions in puts.items():
         check_revisions(f"connection {connection}", revisions)
