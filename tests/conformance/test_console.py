@@ -47,6 +47,8 @@ def page(browser: Browser, petcd_server: petcd.Server) -> Iterator[Browser]:
 
 
 def save(page: Browser) -> None:
+    # The note of an earlier save stays for ten seconds, and would end the wait too early.
+    page.run("document.querySelectorAll('.note').forEach((note) => note.remove())")
     page.click("Save")
     page.click("Write", "dialog button")
     page.see("Saved at revision", ".note")
