@@ -131,7 +131,8 @@ class _Runs:
         return list(found.values()) or [self._timeline]
 
     def _read_run(self, files: list[BackupFile]) -> Run:
-        for file in files:
+        """Read the newest file, because merging and retention remove the oldest files first."""
+        for file in reversed(files):
             with suppress(BackupError):
                 return read_start(self._timeline.path(file), self._keys).run
         return Run()

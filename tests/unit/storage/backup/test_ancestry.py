@@ -5,11 +5,14 @@ from pathlib import Path
 
 import pytest
 
+from petcd.storage.backup import ancestry
 from petcd.storage.backup.ancestry import choose_lineage, read_branches
 from petcd.storage.backup.encryption import Keys
 from petcd.storage.backup.errors import Ambiguous, KeyRejected, NotRestorable
 from petcd.storage.backup.housekeeping import merge_segments
 from petcd.storage.backup.planning import Target
+from petcd.storage.backup.reading import read_start
+from petcd.storage.backup.records import Start
 from petcd.storage.backup.replay import open_state
 from petcd.storage.backup.retention import expire
 from petcd.storage.backup.verification import verify
@@ -38,6 +41,26 @@ def test_both_sides_of_a_fork_survive_merging_and_retention(tmp_path: Path) -> N
         choose_lineage(str(tmp_path), None)
     found = [keys_of(tmp_path, branch.label) for branch in read_branches(str(tmp_path), None)]
     assert found == [sorted(CLONE[60].keys), sorted(HISTORY[50].keys)]
+
+
+def test_branches_are_read_while_a_merge_removes_one_part_before_each_read(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    Backup(tmp_path, HISTORY).snapshot(0)
+    restarted = Backup(tmp_path, HISTORY)
+    restarted.segments(0, 60, 2)
+    parts: list[str] = []
+    with monkeypatch.context() as patch:
+        patch.setattr("os.unlink", parts.append)
+        merge_segments(restarted.writer, 1 << 60, lambda path: None)
+    assert len(parts) > 2 * ancestry.LISTINGS_MAX
+
+    def remove_and_read(path: str, keys: Keys | None) -> Start:
+        Path(parts.pop(0)).unlink(missing_ok=True)
+        return read_start(path, keys)
+
+    monkeypatch.setattr(ancestry, "read_start", remove_and_read)
+    assert read_branches(str(tmp_path), None)[0].reaches(HISTORY[60].mark.index)
 
 
 @pytest.mark.parametrize("size", [10, 7])
