@@ -107,12 +107,10 @@ class _Recovery:
         if not intact or self._site.is_recovering:
             return bool(intact)
         state = "serve clients with a quorum" if serving else "have their data, and are a quorum"
-        healthy = {url for each in self._site.statuses.values() for url in each.healthy_voters}
-        healthy -= {member.peer_url for member in self._site.members}  # An address can be reused.
-        if names := [each.name for each in self._site.retired if each.peer_url in healthy]:
+        if names := _retired_in_quorum(self._site):
             raise ToolError(
-                f"the cluster needs no recovery, because the retired {', '.join(names)} are "
-                "healthy members. To undo the retirement, restore SSH to their hosts, and run "
+                "the cluster needs no recovery, because it has a quorum with the retired "
+                f"{', '.join(names)}. To undo the retirement, restore SSH to their hosts, and run "
                 f"`petcd init --rebuild {self._site.serving()[0].host}`. Nothing was changed."
             )
         raise ToolError(
@@ -337,6 +335,20 @@ class _Recovery:
                 f"{error}\nStopped at {name}. No data was deleted, but the members may be stopped. "
                 f"Correct the cause, and run the same command again. {_BY_HAND}"
             ) from None
+
+
+def _retired_in_quorum(site: Site) -> list[str]:
+    """Return the retired voters of a serving cluster, if the others alone are not a majority.
+
+    A health check cannot tell that they are back: a host that has just booted may fail the check.
+    """
+    if not (serving := site.serving()):
+        return []
+    voters = [entry for entry in site.statuses[serving[0]].members if not entry.is_learner]
+    urls = {each.peer_url for each in site.retired}
+    urls -= {member.peer_url for member in site.members}  # An address can be reused.
+    retired = [voter.name for voter in voters if not urls.isdisjoint(voter.peer_urls)]
+    return sorted(retired) if 2 * len(retired) >= len(voters) else []
 
 
 def _check_retired_hosts(site: Site) -> None:

@@ -75,12 +75,22 @@ def test_healthy_members_without_ssh_vote_until_their_successors_do(
     amend_status(hosts, monkeypatch, amend)
     hosts.down, hosts.open_to_admin = {"h2", "h3"}, {"https://h2:2379"}
     hosts.run("init --retire m2,m3 --lost --member m4=h4,m5=h5")
-    output = hosts.run("apply --recover --yes", 1)
-    assert "m2, m3 are healthy" in output and "petcd init --rebuild h1" in output
     sizes = []
     hosts.after_install = lambda: sizes.append(len(hosts.voters))
     hosts.run("apply --yes")
     assert min(sizes) == 4 and hosts.voters == {"h1", "h4", "h5"}
+
+
+@pytest.mark.parametrize(
+    ("retired", "advice"),
+    [("m2,m3", "the retired m2, m3. To undo"), ("m3", "`petcd apply` starts and replaces")],
+)
+def test_a_needless_recovery_advises_by_the_quorum_and_not_by_a_health_check(
+    hosts: Hosts, retired: str, advice: str
+) -> None:
+    hosts.down = set(retired.replace("m", "h").split(","))
+    hosts.run(f"init --retire {retired} --lost --member m4=h4,m5=h5")
+    assert advice in hosts.run("apply --recover --yes", 1)
 
 
 def test_a_retired_host_can_be_forgotten_once_it_has_left_the_cluster(hosts: Hosts) -> None:
