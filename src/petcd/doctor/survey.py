@@ -215,7 +215,7 @@ class Surveyed:
     def is_too_far_from(self, peer: Surveyed) -> bool:
         """Return whether an election's two round trips to `peer` exceed the election timeout.
 
-        An etcd member is never too far, because its figures cover the whole time since its start.
+        It is False for an etcd member, whose figures cover the whole time since its start.
         """
         facts = self.known
         trips_us = (trip.time_us for trip in facts.round_trips if peer.id == trip.ID)
