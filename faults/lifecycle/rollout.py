@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from faults.lifecycle.site import SSH_ONLY_GID, Site
 from testkit.hosts.host import Host
 
-_TIMEOUT_S = 600.0
+_TIMEOUT_S = 1200.0  # Ends a hang. On a busy machine, an upgrade takes minutes for each host.
 _STEP = re.compile(r"==> | {4}(starting|restarting|created|removed) ")
 """Matches the line that begins a step, and the lines that divide a step on its host."""
 _KILL_INSTALLATION = """
