@@ -345,9 +345,9 @@ def _retired_in_quorum(site: Site) -> list[str]:
     if not (serving := site.serving()):
         return []
     voters = [entry for entry in site.statuses[serving[0]].members if not entry.is_learner]
-    urls = {each.peer_url for each in site.retired}
-    urls -= {member.peer_url for member in site.members}  # An address can be reused.
-    retired = [voter.name for voter in voters if not urls.isdisjoint(voter.peer_urls)]
+    listed = {(voter.name, url) for voter in voters for url in voter.peer_urls}
+    listed -= {(member.name, member.peer_url) for member in site.members}
+    retired = {each.name for each in site.retired if (each.name, each.peer_url) in listed}
     return sorted(retired) if 2 * len(retired) >= len(voters) else []
 
 
