@@ -37,6 +37,9 @@ class Survey:
 def take_survey(site: Site, package: Package | None, *, discards_edits: bool) -> Survey:
     """Read the hosts, and refuse an outdated directory, a split cluster and a downgrade."""
     site.read()
+    if _separate_members(site):
+        # A host reports after its running step, so it may have joined after the others reported.
+        site.read()
     statuses = {member: site.statuses[member] for member in site.members}
     freshness.join_histories(site.folder, site.description, statuses.values())
     freshness.check(
@@ -62,17 +65,23 @@ def take_survey(site: Site, package: Package | None, *, discards_edits: bool) ->
     return survey
 
 
-def _member_list(site: Site) -> tuple[Listed, ...]:
-    if not (serving := site.serving()):
-        return ()
-    for one, other in permutations(serving, 2):
+def _separate_members(site: Site) -> tuple[Target, Target] | None:
+    """Return two serving members of which the first does not list the second."""
+    for one, other in permutations(site.serving(), 2):
         if not any(other.peer_url in entry.peer_urls for entry in site.statuses[one].members):
-            raise ToolError(
-                f"{one.name} ({one.host}) and {other.name} ({other.host}) serve separate clusters; "
-                "stop the members of one cluster with `systemctl stop etcd`, and run this command "
-                "again"
-            )
-    return site.statuses[serving[0]].members
+            return one, other
+    return None
+
+
+def _member_list(site: Site) -> tuple[Listed, ...]:
+    if pair := _separate_members(site):
+        one, other = pair
+        raise ToolError(
+            f"{one.name} ({one.host}) and {other.name} ({other.host}) serve separate clusters; "
+            "stop the members of one cluster with `systemctl stop etcd`, and run this command again"
+        )
+    serving = site.serving()
+    return site.statuses[serving[0]].members if serving else ()
 
 
 def _state(site: Site, target: Target, old: OldData) -> State:

@@ -60,6 +60,23 @@ def test_a_host_with_a_new_address_is_cleaned_and_joins_again(
     assert hosts.run("apply --yes").startswith("nothing to change")
 
 
+@pytest.mark.parametrize("is_split", [False, True])
+def test_a_host_that_joins_while_the_hosts_are_read_is_not_a_separate_cluster(
+    hosts: Hosts, monkeypatch: pytest.MonkeyPatch, is_split: bool
+) -> None:
+    def amend(host: str, status: Status) -> Status:
+        is_first = host not in seen
+        seen.add(host)
+        if host == "h1" and (is_first or is_split):
+            status = replace(status, members=tuple(m for m in status.members if m.name != "m2"))
+        return status
+
+    seen: set[str] = set()
+    amend_status(hosts, monkeypatch, amend)
+    expected = "serve separate clusters" if is_split else "nothing to change"
+    assert expected in hosts.run("apply --yes", int(is_split))
+
+
 def test_a_majority_cannot_change_its_addresses_at_once(hosts: Hosts) -> None:
     assert "one address at a time" in hosts.run("init --member m2=h12,m3=h13", 1)
     assert "nothing to change" in hosts.run("apply --yes")
