@@ -37,6 +37,9 @@ EXPECTED_OF_TOOLS = {
     "bitnami": "served by m1, m2, m3; lost writes of step 2",
     "kubeadm": "served by m1, m2, m3",
 }
+# Each trial has its own session, and Linux divides the CPU by session. All other tests share one
+# session, so many trials at once would leave them too little CPU time.
+TRIALS_AT_ONCE = 2
 
 
 @pytest.mark.timeout(600)
@@ -58,7 +61,7 @@ def check_outcomes(expected: dict[str, str], tmp_path: Path) -> None:
     def run(name: str) -> str:
         return str(run_trial(Program("petcd"), FIXED[name], tmp_path / name))
 
-    with ThreadPoolExecutor(len(expected)) as pool:
+    with ThreadPoolExecutor(TRIALS_AT_ONCE) as pool:
         outcomes = dict(zip(expected, pool.map(run, expected), strict=True))
     wrong = [name for name in expected if outcomes[name] != expected[name]]
     transcripts = "\n".join((tmp_path / name / "transcript").read_text() for name in wrong)
