@@ -26,6 +26,7 @@ import pytest
 from petcd.api.interceptors import request_gate
 from petcd.api.json_gateway import calls
 from petcd.api.json_gateway.routes import PREFIX
+from petcd.base.scheduler import Scheduler
 from petcd.client.errors import ClientError
 from petcd.core.auth.store import ROLES, USERS
 from petcd.server.server import Server
@@ -201,8 +202,12 @@ class Metered:
                 "_environment",
                 lambda *given: replace(environment(*given), stopwatch_s=meter.stopwatch_s),
             )
+            patch.setattr(
+                "petcd.server.server.Scheduler", lambda loop, _: Scheduler(loop, meter.stopwatch_s)
+            )
             self.running = Running(data_dir, max_request_bytes=LARGE_BYTES, enable_v2=True)
         self.server: Any = self.running.server
+        assert self.server.engine.scheduler.stopwatch_s is meter.stopwatch_s
         self.faults: list[str] = []
         self.metadata: list[tuple[bytes, bytes]] = []
         # The member closes a connection that sends nothing for 5 s, and filling may take longer.
