@@ -7,7 +7,6 @@ W3C WebDriver.
 import base64
 import json
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -17,6 +16,7 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 from testkit.polling import wait_until
+from testkit.ports import free_port
 from tests.support.harness.external_tools import missing_tool
 
 DRIVER, SHELL = shutil.which("chromedriver"), shutil.which("chromium-headless-shell")
@@ -50,16 +50,20 @@ class Browser:
     def __init__(self, folder: Path, *flags: str) -> None:
         if not (DRIVER and CHROMIUM):
             missing_tool("needs Debian's packages chromium and chromium-driver")
-        with open(folder / "driver.log", "wb") as log:
+        port = free_port()  # With port 0, the driver takes an IPv6 port that IPv4 may be using.
+        log = folder / "driver.log"
+        with log.open("wb") as errors:
             self._driver = subprocess.Popen(
-                [DRIVER, "--port=0"], stdout=subprocess.PIPE, stderr=log, text=True, process_group=0
+                [DRIVER, f"--port={port}"],
+                stdout=subprocess.PIPE,
+                stderr=errors,
+                text=True,
+                process_group=0,
             )
         assert self._driver.stdout is not None
-        port = next(
-            int(found[1])
-            for line in self._driver.stdout
-            if (found := re.search(r"started successfully on port (\d+)", line))
-        )
+        if not any("started successfully" in line for line in self._driver.stdout):
+            self._driver.communicate()
+            raise BrowserError(f"the driver exited: {log.read_text()}")
         self._connection = HTTPConnection("127.0.0.1", port, timeout=60)
         self._session = ""
         arguments = [*QUIET, *flags]
